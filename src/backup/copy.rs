@@ -21,8 +21,17 @@ pub(super) struct CopyWriter {
     tip: Zxid,
     /// Identifies the history up to `tip`. It is the leadership of the last entry, or else a hash of the snapshot.
     history: u64,
-    /// The last entry that an interrupted copy has written, until this one reaches it. Equal ids prove equal histories.
-    written: Option<EntryId>,
+    /// `None` once this copy has caught up with an interrupted one.
+    written: Option<Written>,
+}
+
+/// What an interrupted copy has left.
+#[derive(Clone, Copy, Debug)]
+enum Written {
+    /// A snapshot without entries. Only another snapshot replaces it.
+    Snapshot,
+    /// All up to this entry. Equal ids prove equal histories.
+    UpTo(EntryId),
 }
 
 impl CopyWriter {
@@ -32,8 +41,8 @@ impl CopyWriter {
     /// new, empty ensemble.
     pub(super) fn begin(found: &Recovered, resumes: bool) -> Option<Self> {
         let has_room = is_unused(found) || resumes && found.current_epoch == Epoch::ZERO;
-        // A snapshot without entries is written again.
-        let written = found.log.last().map(LogEntry::id).or(found.epoch_ends.last().copied());
+        let last = found.log.last().map(LogEntry::id).or(found.epoch_ends.last().copied());
+        let written = last.map(Written::UpTo).or((found.tip() > Zxid::ZERO).then_some(Written::Snapshot));
         (found.disk_state != DiskState::Intact && has_room).then_some(Self {
             tip: Zxid::ZERO,
             history: 0,
@@ -66,11 +75,18 @@ impl CopyWriter {
 
     /// Returns what the storage lacks of `part`.
     fn skip_written(&mut self, part: StatePart) -> Option<StatePart> {
-        let Some(written) = self.written else { return Some(part) };
-        let StatePart::Entries(mut entries) = part else { return None };
-        let rest = entries.split_off(entries.iter().position(|entry| entry.id() == written)? + 1);
-        *self = Self { tip: written.zxid, history: written.leadership.number(), written: None };
-        (!rest.is_empty()).then_some(StatePart::Entries(rest))
+        match (self.written, part) {
+            (None, part) | (Some(Written::Snapshot), part @ StatePart::Snapshot(_)) => {
+                self.written = None;
+                Some(part)
+            }
+            (Some(Written::UpTo(last)), StatePart::Entries(mut entries)) => {
+                let rest = entries.split_off(entries.iter().position(|entry| entry.id() == last)? + 1);
+                *self = Self { tip: last.zxid, history: last.leadership.number(), written: None };
+                (!rest.is_empty()).then_some(StatePart::Entries(rest))
+            }
+            _ => None,
+        }
     }
 
     /// Returns the batch that completes the copy. `epoch` is the last known epoch of the old ensemble.
@@ -81,8 +97,9 @@ impl CopyWriter {
         founding: &FoundingOptions,
     ) -> Result<WriteBatch, BackupError> {
         if self.written.is_some() {
-            // The interrupted copy was of other data.
-            return Err(BackupError::NotEmpty(storage.location()));
+            let advice = "start with that backup, or with an empty directory and storage";
+            let problem = format!("{} has a part of another backup; {advice}", storage.location());
+            return Err(StorageError::Refused(problem).into());
         }
         check_min_epoch(founding)?;
         let hash = XxHash3_64::oneshot_with_seed(self.history, &self.tip.as_u64().to_be_bytes());
@@ -134,11 +151,11 @@ mod tests {
 
     use super::*;
     use crate::storage::MemoryStorage;
-    use crate::types::LeadershipId;
+    use crate::types::{LeadershipId, SnapshotChunk};
 
     /// Copies this many entries of one leader, and returns the batch that would complete the copy.
     fn copy(storage: &MemoryStorage, leadership: u64, count: u32) -> Result<WriteBatch, BackupError> {
-        let (epoch, leadership) = (Epoch::new(1), LeadershipId::new(leadership));
+        let (epoch, leadership) = (Epoch::new(2), LeadershipId::new(leadership));
         let entry = |counter| LogEntry { zxid: Zxid::new(epoch, counter), leadership, payload: "x".into() };
         let mut copy = CopyWriter::begin(&block_on(storage.recover())?, true).unwrap();
         block_on(copy.add(storage, StatePart::Entries((1..=count).map(entry).collect())))?;
@@ -146,10 +163,20 @@ mod tests {
     }
 
     #[test]
+    fn entries_never_follow_the_snapshot_of_another_backup() {
+        let (storage, zxid) = (MemoryStorage::with_lost_data(), Zxid::new(Epoch::new(1), 9));
+        let mut first = CopyWriter::begin(&block_on(storage.recover()).unwrap(), true).unwrap();
+        let chunk = SnapshotChunk { zxid, offset: 0, bytes: "state".into(), last: true };
+        block_on(first.add(&storage, StatePart::Snapshot(chunk))).unwrap();
+        assert!(copy(&storage, 7, 5).unwrap_err().to_string().contains("another backup"));
+        assert_eq!(block_on(storage.recover()).unwrap().tip(), zxid);
+    }
+
+    #[test]
     fn interrupted_copy_continues_only_with_the_same_history() {
         let [whole, resumed] = [(); 2].map(|()| MemoryStorage::with_lost_data());
         copy(&resumed, 7, 2).unwrap();
-        assert!(matches!(copy(&resumed, 8, 5), Err(BackupError::NotEmpty(_))));
+        assert!(copy(&resumed, 8, 5).unwrap_err().to_string().contains("another backup"));
         assert_eq!(copy(&resumed, 7, 5).unwrap(), copy(&whole, 7, 5).unwrap());
         assert_eq!(block_on(resumed.recover()).unwrap().log, block_on(whole.recover()).unwrap().log);
     }
