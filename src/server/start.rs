@@ -22,7 +22,7 @@ use crate::peer::{Ensemble, PeerConfig};
 use crate::platform::{self, Platform, QuorumThread, StartingServer, in_context, run_on};
 use crate::remote::{ClientTls, RemoteClients};
 use crate::storage::fs::{DirLock, FileSystem};
-use crate::storage::{FileStorage, FileStorageOptions, Storage, has_data, io_error, lock_directory};
+use crate::storage::{FileStorage, FileStorageOptions, Storage, io_error, lock_directory, owner};
 use crate::transport::Transport;
 use crate::transport::links::{
     Endpoint, Incoming, Links, Names, Port, Security, StreamNetwork, Task, TcpLimits, Tls, TransportError,
@@ -376,7 +376,7 @@ impl Start {
         let malformed = replicas::malformed("address", &settings.address);
         let port = self.open_port(&settings.address, Names::Replicas, malformed)?;
         let files = self.directory()?;
-        if self.settings.has_own_storage() && has_data(&files.list().unwrap_or_default()) {
+        if self.settings.has_own_storage() && matches!(owner(&*files), Ok(Some(_))) {
             let problem = "the directory has the files of a server, which `open_storage` would ignore; use an empty directory";
             return Err(StartError::Settings(problem.to_owned()));
         }

@@ -15,7 +15,7 @@ use quorate::service::BoxError;
 use quorate::storage::{MemoryStorage, Storage};
 use quorate::transport::{FrameQueue, Transport};
 use quorate::types::{LogOp, WriteBatch};
-use quorate::{Client, ClusterId, Lane, Node, Server, ServerId};
+use quorate::{Client, ClusterId, Lane, Node, Server, ServerBuilder, ServerId};
 use quorate_sim::{Failure, World, WorldConfig, check_with};
 
 /// Passes a frame to every server with the receiver's id, whatever its ensemble.
@@ -160,11 +160,59 @@ fn storage_with_data_takes_neither_a_restore_nor_a_new_ensemble() {
             ));
             assert!(start("other", used.clone()).await.unwrap_err().to_string().contains("already contains"));
             assert_eq!(used.recover().await?, before);
+            let copy = MemoryStorage::with_lost_data();
+            backup::restore_into("backup", &copy, &founding).await?;
+            assert!(start("copy", copy).await.unwrap_err().to_string().contains("already contains"));
             let formatted = backup::restore_into("backup", &MemoryStorage::new(), &founding).await;
             assert!(matches!(formatted, Err(BackupError::Formatted(_))));
             Ok::<_, BoxError>(())
         };
         world.host("app", main).exited().await;
+    });
+}
+
+/// Returns the settings of a replica with an own storage. Only the one at port 7100 may bootstrap the ensemble.
+fn replica(port: u16, storage: MemoryStorage) -> ServerBuilder {
+    let builder = Server::builder(port.to_string()).address(format!("app:{port}")).seeds(["app:7100"]);
+    builder
+        .voters(1)
+        .may_found(port == 7100)
+        .secret([7; 32])
+        .open_storage(move |_, _| ready(Ok(storage.clone())))
+}
+
+#[test]
+fn storage_of_a_new_replica_is_checked_also_after_an_interrupted_start() {
+    check(async |world| {
+        let main = async |_| {
+            let join = || replica(7101, MemoryStorage::new()).start();
+            assert!(tokio::time::timeout(Duration::from_secs(1), join()).await.is_err());
+            let _founder = replica(7100, MemoryStorage::with_lost_data()).start().await?;
+            assert!(join().await.unwrap_err().to_string().contains("MaybeLost"));
+            Ok::<_, BoxError>(())
+        };
+        world.host("app", main).exited().await;
+    });
+}
+
+#[test]
+fn own_storage_may_keep_a_log_in_the_directory_of_its_replica() {
+    check(async |world| {
+        let main = async |storage| {
+            let server = replica(7100, storage).start().await?;
+            server.client()?.put("/started", "").await?;
+            server.stop().await;
+            Ok::<_, BoxError>(())
+        };
+        let storage = MemoryStorage::with_lost_data();
+        let kept = storage.clone();
+        let host = world.host("app", move |_| main(kept.clone()));
+        host.exited().await;
+        let before = storage.recover().await.unwrap().tip();
+        host.disk("7100").put_file("log-1.redb", b"of the host");
+        host.restart();
+        host.exited().await;
+        assert!(storage.recover().await.unwrap().tip() > before);
     });
 }
 

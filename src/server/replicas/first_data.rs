@@ -11,6 +11,28 @@ use crate::storage::fs::FileSystem;
 use crate::storage::{FileStorage, Storage, StorageError};
 use crate::types::{DiskId, DiskState, Epoch, LogOp, Membership, SeededRng, WriteBatch};
 
+/// Fails unless the host's storage for these new ids is empty, and knows that it may have lost data.
+pub(super) async fn check_own_storage(
+    identity: &Identity,
+    builder: &ServerBuilder,
+) -> Result<(), StartError> {
+    let Some(open) = &builder.open_storage else { return Ok(()) };
+    let storage = open(identity.cluster, identity.server).await?;
+    let found = storage.recover().await;
+    storage.close().await;
+    let found = found?;
+    // No server has run with this id yet. So the data is that of an earlier one, whose directory is gone.
+    if found.membership.ensemble.is_some() || !backup::is_unused(&found) {
+        return Err(StorageError::NotEmpty(storage.location()).into());
+    }
+    if found.disk_state == DiskState::Intact && found.membership.own_disk.is_none() {
+        let problem = "the empty storage reports `Intact`, so a replica would vote after losing it; let it report `MaybeLost`";
+        return Err(StartError::Settings(problem.to_owned()));
+    }
+    Ok(())
+}
+
+/// Gives a founder its first data, or the rest of it.
 pub(super) async fn prepare(
     identity: &Identity,
     files: Arc<dyn FileSystem>,
@@ -19,14 +41,13 @@ pub(super) async fn prepare(
 ) -> Result<(), StartError> {
     let mut founding = FoundingOptions::default().voters(to_ensemble(&identity.initial).voters());
     founding.resumes = true;
-    let founding = identity.needs_format.then(|| founding.min_epoch(builder.min_epoch.unwrap_or_default()));
+    let founding = founding.min_epoch(builder.min_epoch.unwrap_or_default());
     if let Some(open) = &builder.open_storage {
         let storage = open(identity.cluster, identity.server).await?;
-        let prepared = prepare_own(&*storage, founding, builder, platform).await;
+        let prepared = prepare_own(&*storage, &founding, builder, platform).await;
         storage.close().await;
         return prepared;
     }
-    let Some(founding) = founding else { return Ok(()) };
     let (options, backup) =
         (platform.file_options(identity.cluster, identity.server), builder.backup.clone());
     let prepare = move || match backup {
@@ -36,8 +57,8 @@ pub(super) async fn prepare(
     accept_earlier_data(off_the_runtime(platform, prepare).await.map_err(EmbedError::System)?)
 }
 
-/// An earlier start may have prepared the storage. If it has left a part of another backup, the server does not vote until it has
-/// the data of the others.
+/// An earlier start may have prepared the storage. If it has left a part of a backup and `found_from` is gone, the server does not
+/// vote until it has the data of the others.
 fn accept_earlier_data(prepared: Result<(), BackupError>) -> Result<(), StartError> {
     match prepared {
         Ok(()) | Err(BackupError::NotEmpty(_) | BackupError::Storage(StorageError::NotEmpty(_))) => Ok(()),
@@ -48,34 +69,21 @@ fn accept_earlier_data(prepared: Result<(), BackupError>) -> Result<(), StartErr
 
 async fn prepare_own(
     storage: &dyn Storage,
-    founding: Option<FoundingOptions>,
+    founding: &FoundingOptions,
     builder: &ServerBuilder,
     platform: &dyn Platform,
 ) -> Result<(), StartError> {
     let found = storage.recover().await?;
-    // No server has run with this id yet. So the data is that of an earlier one, whose directory is gone.
-    if found.membership.ensemble.is_some_and(|ensemble| !ensemble.is_copy()) {
-        return Err(StorageError::NotEmpty(storage.location()).into());
+    if let Some(backup) = builder.backup.clone() {
+        return accept_earlier_data(
+            backup::restore_recovered(backup, storage, &found, founding).await.map(drop),
+        );
     }
-    let is_unused = backup::is_unused(&found);
-    if is_unused && found.disk_state == DiskState::Intact && found.membership.own_disk.is_none() {
-        let problem = "the empty storage reports `Intact`, so a replica would vote after losing it; let it report `MaybeLost`";
-        return Err(StartError::Settings(problem.to_owned()));
+    if backup::is_unused(&found) {
+        let disk = DiskId::new(SeededRng::new(platform.entropy().map_err(EmbedError::System)?).next_u64());
+        let membership = Membership { own_disk: Some(disk), ..Membership::default() };
+        let ops = vec![LogOp::Membership(membership), LogOp::CurrentEpoch(Epoch::ZERO)];
+        storage.write(WriteBatch { ops }).await?;
     }
-    match (founding, builder.backup.clone()) {
-        (Some(founding), Some(backup)) => {
-            accept_earlier_data(backup::restore_recovered(backup, storage, &found, &founding).await.map(drop))
-        }
-        (Some(_), None) if is_unused => {
-            let disk =
-                DiskId::new(SeededRng::new(platform.entropy().map_err(EmbedError::System)?).next_u64());
-            let membership = Membership { own_disk: Some(disk), ..Membership::default() };
-            Ok(storage
-                .write(WriteBatch {
-                    ops: vec![LogOp::Membership(membership), LogOp::CurrentEpoch(Epoch::ZERO)],
-                })
-                .await?)
-        }
-        _ => Ok(()),
-    }
+    Ok(())
 }

@@ -40,8 +40,7 @@ pub(in crate::server) async fn join(
     let (file, stored) = RecordFile::open(Arc::clone(&files))?;
     let first = Record::new(rng.next_u64(), settings.address.clone());
     let mut record = stored.unwrap_or_else(|| first.clone());
-    let is_new = record == first;
-    if is_new {
+    if record == first {
         // Others may count on this directory as soon as they have its report.
         file.write(&record)?;
     }
@@ -54,12 +53,6 @@ pub(in crate::server) async fn join(
     if identity.needs_format {
         first_data::prepare(&identity, Arc::clone(&files), builder, platform).await?;
         RecordFile::open(files)?.0.write(&record.formatted())?;
-    } else if is_new
-        && let Err(error) = first_data::prepare(&identity, Arc::clone(&files), builder, platform).await
-    {
-        // With the record, the next start would take the storage for its own.
-        RecordFile::open(files)?.0.remove()?;
-        return Err(error);
     }
 
     let Identity { cluster, server, initial, .. } = identity;
@@ -85,6 +78,10 @@ async fn until_start(
                     .map_err(EmbedError::System)??;
             }
             (Output::Persist(next), _) => {
+                // Once the ids are recorded, each start takes the storage for its own.
+                if let (None, Some(identity)) = (record.identity(), next.identity()) {
+                    first_data::check_own_storage(identity, builder).await?;
+                }
                 file.write(&next)?;
                 *record = next;
                 driver.shared.feed(Input::Persisted);

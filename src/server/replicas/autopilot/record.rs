@@ -39,6 +39,11 @@ impl Record {
         Self { replica: ReplicaInfo { disk, attempt: 0, address }, state: State::New }
     }
 
+    /// Returns the ids of a member.
+    pub(crate) const fn identity(&self) -> Option<&Identity> {
+        if let State::Member(identity) = &self.state { Some(identity) } else { None }
+    }
+
     /// Returns the record of a founder once its directory is formatted.
     pub(crate) fn formatted(mut self) -> Self {
         if let State::Member(identity) = &mut self.state {
