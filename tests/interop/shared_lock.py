@@ -163,6 +163,7 @@ def main():
         for name, lock in ("kazoo", kazoo), curator:
             one_waits_for_the_other(clients[0], lock(clients[0]), quorate, marker)
             all_take_turns([lock(client) for client in clients], quorate, marker)
+            clients[0].sync(PATH)
             check(clients[0].get_children(PATH) == [], "a contender is left")
             print(f"ok quorate and {name} share a lock")
         for client in clients:
