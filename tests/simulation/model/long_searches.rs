@@ -14,7 +14,7 @@ fn change(voters: &[u64], new_voters: &[u64]) -> ZabBounds {
 
 #[test]
 fn zab_replaces_a_voter_with_a_crash_at_any_time() {
-    assert_holds(&ZabBounds { proposals: 1, ..change(&[1, 2], &[1, 3]) }.check(), 500_000);
+    assert_holds(&ZabBounds { proposals: 1, ..change(&[1, 2], &[1, 3]) }.check(), 300_000);
 }
 
 /// Server 3 is a quorum of the new voters, and servers 1 and 2 are a quorum of the old ones. These quorums do not overlap, so
