@@ -231,7 +231,7 @@ impl ServerBuilder {
     }
 
     /// Keeps the data in the storage that `open` returns, once the ids of the ensemble and of this server are known. Each pair of ids
-    /// needs data of its own. `open` may be called twice; the first storage is closed and dropped before the second call.
+    /// needs data of its own. `open` may be called several times; each storage is closed and dropped before the next call.
     ///
     /// A replica with seeds still keeps its ids in the directory. So keep or delete the directory and the storage together.
     pub fn open_storage<S, F>(self, open: impl Fn(ClusterId, ServerId) -> F + Send + Sync + 'static) -> Self
