@@ -32,6 +32,11 @@ impl Zab {
         matches!(&self.role, RoleState::Leader(leader) if leader.misses_quorum())
     }
 
+    /// Returns whether this server leads, and keeps losing the link on which it synchronises this learner.
+    pub(crate) fn fails_to_sync(&self, learner: ServerId) -> bool {
+        matches!(&self.role, RoleState::Leader(leader) if leader.fails_to_sync(learner))
+    }
+
     /// Returns whether this server has so much to send that its links are slow for that reason alone.
     pub(crate) fn is_busy(&self) -> bool {
         self.core.history.undelivered_size() >= BUSY_LEN

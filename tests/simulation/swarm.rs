@@ -149,6 +149,21 @@ fn healed_quorum_recovers_despite_permanent_faults_around_it() {
 }
 
 #[test]
+fn leader_that_cannot_synchronise_one_follower_and_loses_the_requests_of_the_other_is_replaced() {
+    let case = r#"
+        mode = "liveness"
+        seed = 3940827846
+        clients = 1
+        until = "583.735ms"
+        work_until = "10.583735s"
+        workload = { data_len = 1, pause = "160ms", pipeline = 8 }
+        final_faults.outages = [[3, { impaired = { loses_above = 700 } }]]
+        plan.faults = [["128.346ms", { io_error = 1 }]]
+    "#;
+    assert_eq!(case.parse::<Case>().unwrap().run(KeptEvents::Nothing).failure, None);
+}
+
+#[test]
 fn healed_quorum_recovers_after_three_elected_leaders_fail_at_their_first_write() {
     let case = r#"
         mode = "liveness"

@@ -98,7 +98,10 @@ impl Protocol {
     pub(super) fn check_requests(&mut self, now: Time) {
         let (quorum, own) = (self.zab.quorum(), self.links(now));
         let is_replaceable = self.followers(now).any(|(.., links)| self.could_replace(links));
-        let has_quorum = quorum.is_reached(|voter| own.contains_key(&voter) || self.is_unknown(voter));
+        // A follower that cannot be synchronised sends no requests, so it never reports their loss.
+        let has_quorum = quorum.is_reached(|voter| {
+            (own.contains_key(&voter) || self.is_unknown(voter)) && !self.zab.fails_to_sync(voter)
+        });
         if self.zab.is_established() && !has_quorum && is_replaceable {
             self.zab.give_up(now, StepDownReason::NoProgress);
         }

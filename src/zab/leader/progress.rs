@@ -72,9 +72,13 @@ impl Leader {
 
     /// Gives a bid more time because messages have reached `learner`, unless that learner keeps starting over.
     pub(super) fn record_bid_progress(&mut self, core: &Core, learner: ServerId) {
-        if !self.is_established() && !self.attendance.get(&learner).is_some_and(Attendance::fails_to_sync) {
+        if !self.is_established() && !self.fails_to_sync(learner) {
             self.progress = core.now;
         }
+    }
+
+    pub(in crate::zab) fn fails_to_sync(&self, learner: ServerId) -> bool {
+        self.attendance.get(&learner).is_some_and(Attendance::fails_to_sync)
     }
 
     /// Returns the latest `time` that a quorum has reached.
