@@ -17,7 +17,7 @@ export CARGO_TARGET_DIR=$root/target/packages CARGO_PROFILE_DEV_DEBUG=false CARG
 # project DIR SOURCE…: creates a project with the example. SOURCE are the flags for `cargo add`; NAME in them stands for the crate.
 project() {
     cargo new --quiet --vcs none "$1"
-    cp "$root"/examples/replicas/{main,service,counter,demo,probe}.rs "$1/src"
+    cp "$root"/examples/replicas/{main,service,counter,demo}.rs "$1/src"
     (
         cd "$1" && shift
         cargo add --quiet quorate "${@//NAME/quorate}" --features tokio
