@@ -63,8 +63,7 @@ impl FormatList {
     }
 }
 
-/// Returns the file or folder at `path` within the library's folder. The tests also run from a package below that folder.
+/// Returns the file or folder at `path` within the library's folder.
 pub(crate) fn source_file(path: &str) -> PathBuf {
-    let mut candidates = Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().map(|folder| folder.join(path));
-    candidates.find(|file| file.exists()).unwrap_or_else(|| panic!("{path} does not exist"))
+    Path::new(env!("CARGO_MANIFEST_DIR")).join(path)
 }

@@ -5,7 +5,7 @@ use std::fs;
 use std::path::Path;
 
 pub(crate) fn root() -> &'static Path {
-    Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap()
+    Path::new(env!("CARGO_MANIFEST_DIR"))
 }
 
 pub(crate) fn read(path: &str) -> String {

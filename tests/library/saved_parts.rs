@@ -14,7 +14,7 @@ fn zxid(counter: u32) -> Zxid {
 
 /// Returns the bytes of a file, after creating it if it is new.
 fn stored(name: &str, bytes: &[u8]) -> Vec<u8> {
-    let file = format!("{}/library/saved_parts/{name}", env!("CARGO_MANIFEST_DIR"));
+    let file = format!("{}/tests/library/saved_parts/{name}", env!("CARGO_MANIFEST_DIR"));
     if std::env::var_os("QUORATE_REWRITE").is_some() && !std::fs::exists(&file).unwrap() {
         std::fs::write(&file, bytes).unwrap();
     }

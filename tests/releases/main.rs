@@ -27,7 +27,7 @@ use quorate::{ClusterId, ErrorCode, ServerId, Zxid};
 
 use listing::{assert_nodes, copy_files, releases};
 
-const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
+const ROOT: &str = env!("CARGO_MANIFEST_DIR");
 const CLUSTER: ClusterId = ClusterId::new(1);
 const HOUR: Duration = Duration::from_secs(60 * 60);
 

@@ -248,8 +248,7 @@ fn names_in(source: &str) -> BTreeSet<String> {
 /// Returns the names of all invariants of the simulator. Every string literal in its code that looks like a name is
 /// included, except those in `report/page`, `report/wording.rs` and `model`.
 fn invariants() -> BTreeSet<String> {
-    let mut above = Path::new(env!("CARGO_MANIFEST_DIR")).ancestors();
-    let sim = above.find_map(|folder| folder.join("crates/sim/src").canonicalize().ok()).unwrap();
+    let sim = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
     let mut folders = vec![sim.clone()];
     let mut names = BTreeSet::new();
     while let Some(folder) = folders.pop() {
