@@ -10,7 +10,7 @@ cd "$(dirname "$0")/.."
 root=$PWD
 work=$root/target/api
 # Each release has all public items of the one before it, so one comparison covers them all.
-latest=194d3beb
+latest=4f662f75
 crates=(quorate quorate_admin quorate_server quorate_sim quorate_zookeeper)
 # The examples of e7dac91 that compile unchanged. Those that use `sim` or `protocol` cannot: these modules are crates now.
 first_examples=(configuration custom_transport fair_lock group_membership on_smol service_registry three_processes)
@@ -19,7 +19,7 @@ examples() {
     local package=$work/examples release name file
     rm -rf "$package"
     mkdir -p "$package/e7dac91"
-    for release in 2886e264 2cae4a54 "$latest"; do
+    for release in 2886e264 2cae4a54 194d3beb "$latest"; do
         git archive --prefix "$release/" "$release:examples" | tar -x -m -C "$package"
         rm "$package/$release"/{Cargo.toml,lib.rs}
     done

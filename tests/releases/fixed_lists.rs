@@ -1,4 +1,5 @@
-//! Opens the directories of servers that were started with `members`. They have a machine at feature level 5.
+//! Opens the directories of servers that were started with `members`. They have a machine at feature level 5. From 0.1.4
+//! on, they have also stored the addresses of their members.
 //!
 //! `QUORATE_WRITE_RELEASE=COMMIT` adds those of this release, copied while they run:
 //!

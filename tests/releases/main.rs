@@ -6,6 +6,7 @@ mod fixed_lists;
 mod listing;
 mod place;
 mod replicas;
+mod unfinished;
 
 use std::collections::BTreeSet;
 use std::fs;
