@@ -22,8 +22,8 @@ if [ ! -x "$programs/quorate" ]; then
     [ ! -f "$sources/examples/with_lock.rs" ] || examples+=(with_lock)
     [ ! -d "$sources/examples/replicas" ] || examples+=(replicas)
     if [ -d "$sources/src/service" ]; then
-        cp tests/tools/src/bin/fixed_list.rs "$sources/examples"
-        printf '\n[[example]]\nname = "fixed_list"\npath = "fixed_list.rs"\n' >>"$sources/examples/Cargo.toml"
+        cp -r tests/tools/src/bin/fixed_list "$sources/examples"
+        printf '\n[[example]]\nname = "fixed_list"\npath = "fixed_list/main.rs"\n' >>"$sources/examples/Cargo.toml"
         examples+=(fixed_list)
     fi
     if ((${#examples[@]} > 0)); then

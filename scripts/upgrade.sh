@@ -4,13 +4,14 @@
 #   cargo build --workspace --all-features --bins --example replicas
 #   scripts/upgrade.sh [COMMIT [OPTION…]]
 #
-# From the last release, the servers are upgraded one by one, go back, and are upgraded again. So are servers with `members`, and
-# replicas with seeds where the machine has network namespaces. From e7dac91, all servers are stopped and then started with the new
-# program. With a COMMIT, only the upgrade from that commit runs, and the options are passed to the script for its servers.
+# From the last release, the servers are upgraded one by one, go back, and are upgraded again. So are servers with `members`, also on
+# a custom transport, and replicas with seeds where the machine has network namespaces. From e7dac91, all servers are stopped and then
+# started with the new program. With a COMMIT, only the upgrade from that commit runs, and the options are passed to the script for
+# its servers.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
-last_release=194d3beb
+last_release=4f662f75
 first_release=e7dac91
 
 upgrade() {
@@ -23,7 +24,11 @@ upgrade() {
     else
         python3 tests/interop/upgrade.py "${programs[@]}" --with-lock "$old/with_lock" "${@:2}"
     fi
-    [ ! -x "$old/fixed_list" ] || python3 tests/interop/upgrade_members.py --old "$old/fixed_list" --new target/debug/fixed_list
+    if [ -x "$old/fixed_list" ]; then
+        for transport in built-in custom; do
+            python3 tests/interop/upgrade_members.py --old "$old/fixed_list" --new target/debug/fixed_list --transport $transport
+        done
+    fi
     [ -x "$old/replicas" ] || return 0
     python3 tests/interop/upgrade_replicas.py --old "$old/replicas" --new target/debug/examples/replicas || status=$?
     [ $status != 77 ] || { echo 'SKIPPED: replicas with seeds (need namespaces and iproute2)'; return 0; }

@@ -1,9 +1,9 @@
 #!/usr/bin/env python3
 """Upgrades embedded servers with `members`, goes back, and changes the members, while each server writes.
 
-    tests/interop/upgrade_members.py --old OTHER/fixed_list --new target/debug/fixed_list
+    tests/interop/upgrade_members.py --old OTHER/fixed_list --new target/debug/fixed_list [--transport custom]
 
-Both programs are `tests/tools/src/bin/fixed_list.rs`; `scripts/upgrade.sh` builds the old one from git. After each step the leader is
+Both programs are `tests/tools/src/bin/fixed_list`; `scripts/upgrade.sh` builds the old one from git. After each step the leader is
 killed. The others must continue without it, and then every server must have all acknowledged writes.
 """
 
@@ -56,13 +56,14 @@ class Process:
 
 
 class Servers:
-    def __init__(self, home):
+    def __init__(self, home, transport):
+        self.transport = transport
         self.home, self.running, self.started = home, {}, []
         self.addresses = {number: f"{HOST}:{port}" for number, port in enumerate(free_ports(5), 1)}
 
     def start(self, number, program, listed):
         members = [f"{other}={self.addresses[other]}" for other in listed]
-        self.run(number, [program, str(self.home / str(number)), str(number), *members])
+        self.run(number, [program, self.transport, str(self.home / str(number)), str(number), *members])
 
     def run(self, number, command):
         self.running[number] = Process(command)
@@ -131,8 +132,9 @@ def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--old", required=True)
     parser.add_argument("--new", required=True)
+    parser.add_argument("--transport", choices=["built-in", "custom"], default="built-in")
     arguments = parser.parse_args()
-    servers = Servers(Path(tempfile.mkdtemp(prefix="quorate-")))
+    servers = Servers(Path(tempfile.mkdtemp(prefix="quorate-")), arguments.transport)
     try:
         run(servers, arguments.old, arguments.new)
     finally:

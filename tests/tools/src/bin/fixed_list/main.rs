@@ -1,32 +1,61 @@
-//! A server with `members` that keeps writing, for `tests/interop/upgrade_members.py`: `fixed_list DIR ID ID=ADDRESS…`.
+//! A server with `members` that keeps writing, for `tests/interop/upgrade_members.py`: `fixed_list TRANSPORT DIR ID ID=ADDRESS…`.
+//! The transport is `built-in` or `custom`. Each write goes to the tree and to a machine.
 //!
 //! It prints `acknowledged NAME` for each write. It answers each line of its input with `answer TEXT`, and stops at the end of the
-//! input. `scripts/build-release.sh` builds this file with earlier releases too, so it uses only what 0.1.3 has.
+//! input. `scripts/build-release.sh` builds this program with earlier releases too, so it uses only what 0.1.3 has.
 //!
 //! | command | answer |
 //! |---|---|
 //! | `status` | `leads`, `serves` or `waits`, and the ids of the voters |
-//! | `writes` | the names of all writes |
+//! | `writes` | the names of all writes that both the tree and the machine have |
 //! | `add LINE`, `remove ID…` | `done`, or the error |
 
+mod transport;
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 use std::{env, io, process, thread};
 
 use futures::StreamExt as _;
 use futures::channel::mpsc;
 use quorate::client::{Client, ClientOptions};
+use quorate::machine::{Context, Machine};
 use quorate::node::entropy;
 use quorate::peer::{MemberChange, Role};
 use quorate::service::BoxError;
 use quorate::{Identity, Server, ServerId};
+use serde::{Deserialize, Serialize};
 
+use transport::CustomTransport;
+
+const USAGE: &str = "usage: fixed_list built-in|custom DIR ID ID=ADDRESS…";
 const WRITES: &str = "/writes";
+const NAMES: &str = "names";
+
+#[derive(Clone, Default, Serialize, Deserialize)]
+struct Names(BTreeSet<String>);
+
+impl Machine for Names {
+    type Command = String;
+    type Reply = ();
+    type Query = ();
+    type Answer = BTreeSet<String>;
+
+    fn apply(&mut self, name: String, _: &Context) {
+        self.0.insert(name);
+    }
+
+    fn query(&self, (): ()) -> BTreeSet<String> {
+        self.0.clone()
+    }
+}
 
 #[tokio::main]
 async fn main() -> Result<(), BoxError> {
     let arguments: Vec<_> = env::args().skip(1).collect();
-    let [dir, id, list @ ..] = &arguments[..] else {
-        return Err("usage: fixed_list DIR ID ID=ADDRESS…".into());
+    let [transport, dir, id, list @ ..] = &arguments[..] else {
+        return Err(USAGE.into());
     };
     let parse = |entry: &String| {
         let (id, address) = entry.split_once('=')?;
@@ -34,7 +63,17 @@ async fn main() -> Result<(), BoxError> {
     };
     let members: Vec<_> =
         list.iter().map(parse).collect::<Option<_>>().ok_or("a member is not ID=ADDRESS")?;
-    let server = Server::builder(dir).members(id.parse()?, members).start().await?;
+    let id = id.parse()?;
+    let builder = Server::builder(dir).members(id, members.clone()).machine::<Names>(NAMES);
+    let builder = match transport.as_str() {
+        "built-in" => builder,
+        "custom" => {
+            let peers = members.into_iter().map(|(id, address)| (ServerId::new(id), address)).collect();
+            builder.transport(Arc::new(CustomTransport::listen(ServerId::new(id), &peers).await?))
+        }
+        _ => return Err(USAGE.into()),
+    };
+    let server = builder.start().await?;
     let (sender, mut commands) = mpsc::unbounded();
     thread::spawn(move || {
         io::stdin().lines().map_while(Result::ok).try_for_each(|line| sender.unbounded_send(line))
@@ -58,8 +97,12 @@ async fn keep_writing(server: &Server) -> Result<(), BoxError> {
     let mut client = server.client()?;
     for number in 0_u64.. {
         let name = format!("{}-{number}", process::id());
-        match client.create(format!("{WRITES}/{name}"), "").with_parents().await {
-            Ok(_) => println!("acknowledged {name}"),
+        let write = async {
+            client.create(format!("{WRITES}/{name}"), "").with_parents().await?;
+            client.machine::<Names>(NAMES).send(name.clone()).await
+        };
+        match write.await {
+            Ok(()) => println!("acknowledged {name}"),
             Err(_) => client = server.client()?,
         }
         tokio::time::sleep(Duration::from_millis(20)).await;
@@ -84,7 +127,9 @@ async fn answer(server: &Server, command: &str) -> Result<String, BoxError> {
         ["writes"] => {
             let client = server.client()?;
             client.sync().await?;
-            return Ok(client.children(WRITES).await?.names.iter().map(|name| format!(" {name}")).collect());
+            let in_tree = client.children(WRITES).await?.names.iter().map(|name| name.to_string()).collect();
+            let in_machine = client.machine::<Names>(NAMES).query(()).await?;
+            return Ok(in_machine.intersection(&in_tree).map(|name| format!(" {name}")).collect());
         }
         ["add", line] => MemberChange::add(line.parse()?),
         ["remove", ref ids @ ..] => {
