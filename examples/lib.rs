@@ -7,6 +7,8 @@ mod guide {
     struct Readme;
     #[doc = include_str!("../PACKAGE.md")]
     struct Package;
+    #[doc = include_str!("../docs/guide/first-service.md")]
+    struct FirstService;
     #[doc = include_str!("../docs/guide/replicas.md")]
     struct Replicas;
     #[cfg(feature = "axum")]

@@ -38,13 +38,20 @@ fn links_lead_to_a_file_and_a_heading() {
     assert!(broken.is_empty(), "{broken:#?}");
 }
 
+/// Returns the files to which a page links.
+fn linked_from(page: &str) -> Vec<PathBuf> {
+    targets(&read(page)).into_iter().filter_map(|target| resolve(&root().join(page), target)).collect()
+}
+
 #[test]
-fn readme_links_to_every_page() {
-    let (file, text) = (root().join("README.md"), read("README.md"));
-    let linked: Vec<_> = targets(&text).into_iter().filter_map(|target| resolve(&file, target)).collect();
+fn readme_links_to_an_index_of_every_page() {
+    const INDEX: &str = "docs/README.md";
+    let file = |page: &str| root().join(page).canonicalize().unwrap();
+    assert!(linked_from("README.md").contains(&file(INDEX)), "README.md has no link to {INDEX}");
+    let linked = linked_from(INDEX);
     let mut pages = files(&["md"]);
-    pages.retain(|page| page.starts_with("docs/") && !linked.contains(&resolve(&file, page).unwrap()));
-    assert!(pages.is_empty(), "README.md has no link to {pages:#?}");
+    pages.retain(|page| page.starts_with("docs/") && page != INDEX && !linked.contains(&file(page)));
+    assert!(pages.is_empty(), "{INDEX} has no link to {pages:#?}");
 }
 
 /// A source names a page by its path from the root of the repository, or from its own folder or one above that.
