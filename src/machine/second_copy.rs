@@ -5,6 +5,9 @@
 //! finds the copies at exactly that zxid.
 //!
 //! If a copy fails or falls too far behind, the server gives all copies up, and clones its machines for the next snapshots.
+//!
+//! A second copy follows the log all the time, and not only at a snapshot. Otherwise the commands of a whole interval would
+//! stay in memory, and a slow `apply` would outlast the comparison of the states.
 
 use std::collections::BTreeMap;
 use std::panic::AssertUnwindSafe;

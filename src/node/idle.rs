@@ -1,4 +1,9 @@
 //! Keeps the driver between two polls where the clients in this process can read its peer.
+//!
+//! A direct read borrows the peer between two turns. The tree needs no locks of its own and no second copy, and the reader
+//! sees only states whose outputs were carried out. It must have handled every event that its connection was sent. The
+//! price is that readers send their reads while the server is busy, and that the server waits for the reads that have
+//! begun. To avoid that wait, every change would have to copy a part of the tree, and of the machines.
 
 use std::future::{Future as _, poll_fn};
 use std::pin::Pin;

@@ -10,6 +10,9 @@
 //! changes before the snapshot has reached it, its old state is saved first. So after a restore, each further
 //! transaction is applied to the state that it was prepared against.
 //!
+//! Every node knows the size of its subtree. Each change updates the path to the root. So enforcing a quota, counting
+//! descendants, or refusing to delete a large subtree costs the depth of a path.
+//!
 //! | file | content |
 //! |---|---|
 //! | `slab`, `node`, `ids`, `names` | the nodes by id; look-up by name |

@@ -2,6 +2,9 @@
 //!
 //! Only its revision changes. So the tree remembers the node that was touched last, and leaves it out of the running sum of the
 //! digest. A run of commands then needs one lookup, and the node is hashed only when the digest is read, or another node changes.
+//!
+//! A command still sets the revision of its machine's node. Only the lookup and the hashing are done once for a run of
+//! commands. So no read, watch or snapshot can meet an old revision.
 
 use crate::types::{Change, ChangeKind, ZnodePath};
 

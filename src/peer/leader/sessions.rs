@@ -1,4 +1,8 @@
 //! Opens, resumes and closes sessions, and closes those that have expired.
+//!
+//! `CloseSession` does not list the ephemeral nodes. The list could be too large for a frame, and every server knows it.
+//! ZooKeeper needs it because its snapshots are fuzzy. A session with many such nodes is closed by several transactions.
+//! The first marks it in the replicated table, so it can do nothing more, and a new leader continues the work.
 
 use crate::load::Budget;
 use crate::load::limits::{EXPIRY_PAUSE, FEW_EPHEMERALS};

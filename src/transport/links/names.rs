@@ -1,4 +1,8 @@
 //! Decides which server a certificate belongs to.
+//!
+//! webpki verifies certificates, and `x509-cert` parses them. Our own code only matches the names that ZooKeeper accepts
+//! and webpki ignores: a common name, and a wildcard such as `*.zk`. webpki checks no name constraints for those, so they
+//! count only in a chain without any. The `quorate` binary also uses `x509-parser`, to inspect its own certificates.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;

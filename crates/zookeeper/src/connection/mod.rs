@@ -1,5 +1,8 @@
 //! The server's side of one client connection, as a pure state machine. In this module, "the node" means the running server, and
 //! "the host" means the code that owns the socket.
+//!
+//! Refusals of ZooKeeper's protocol travel as pings. A request that the connection refuses by itself goes to the node as a
+//! ping, whose answer becomes the refusal. So it has its place among the replies, and keeps the session alive.
 
 mod auth;
 mod lease;
