@@ -9,13 +9,66 @@
     feature = "tokio-no-provider",
     doc = " **Start with [`Server`],** or with [`service`] for shards, readiness and a graceful shutdown."
 )]
-//! The guide is in the repository, and begins at `docs/guide/setup.md`.
+//!
+//! # Concepts
+//!
+//! * A **replica** is a process of your service with a server inside. Replicas find each other through a few addresses, the
+//!   **seeds**. All servers together are the **ensemble**.
+//! * The **voters** elect a leader, which puts all writes into one order. A write is committed once a **quorum**, by default
+//!   a majority of the voters, has it on disk. Without a quorum, calls wait. Further replicas are **observers**, and do not vote.
+//! * The data is a tree of small **nodes** (znodes), with paths such as `/app/config`. Every server keeps all of it in memory.
+//!   A [**multi**](Client::multi) changes several nodes in one transaction, and a [**watch**](Client::watch) reports changes.
+//! * A client has a **session**, which expires if no server hears from the client for its timeout. The session's **ephemeral**
+//!   nodes are then deleted. That is how the locks and shards of a dead process pass to others.
+//! * A holder relies on its lock only for a [**lease**](Client::valid_until), which ends before its session can expire. A paused
+//!   process notices that too late, so pass its [**fencing token**](recipes::Guard::token) to the systems that the lock protects.
+//!
+//! # A first program
+//!
+//! This service runs a job on one replica at a time. It needs the feature `tokio`, and the crate `tokio` with the features
+//! `macros` and `rt-multi-thread`.
+//!
+//! ```no_run
+//! # #[cfg(feature = "tokio-no-provider")]
+//! # mod program {
+//! use quorate::Server;
+//! use quorate::recipes::Leadership;
+//! use quorate::service::{BoxError, ServiceHandle, SessionScope, shutdown_signal};
+//!
+//! /// Runs at the start, and again after a session has expired.
+//! async fn set_up(session: SessionScope) -> Result<(), BoxError> {
+//!     session.lead(Leadership::new(session.client(), "/job")?, |term| async move {
+//!         println!("this replica runs the job, with fencing token {}", term.token());
+//!         std::future::pending().await
+//!     });
+//!     Ok(())
+//! }
+//!
+//! #[tokio::main]
+//! async fn main() -> Result<(), BoxError> {
+//!     let port = std::env::args().nth(1).ok_or("give a port: 7101, 7102 or 7103")?;
+//!     let builder = Server::builder(format!("data/{port}"))
+//!         .address(format!("127.0.0.1:{port}"))
+//!         .seeds(["127.0.0.1:7101", "127.0.0.1:7102", "127.0.0.1:7103"])
+//!         .voters(1);
+//!     Ok(ServiceHandle::new().run(builder, shutdown_signal()?, set_up).await?)
+//! }
+//! # }
+//! # fn main() {}
+//! ```
+//!
+//! 1. Run one process with `cargo run -- 7101`.
+//! 2. Stop it, change the program to `voters(3)`, and run it with 7101, 7102 and 7103. The new replicas get the data of the
+//!    first. Stop the replica that runs the job, and another one takes over.
+//! 3. On several machines, give all replicas the same `secret`, and make the seed a DNS name of all replicas.
+//!
+//! quorate logs through the crate `tracing`. Install a subscriber to see why a replica waits.
+//!
+//! # Three depths of use
 //!
 //! The [`election`], [`zab`], the [`tree`], [sessions](session) and [watches](watch) are pure state machines. They take
 //! inputs and the time, and return outputs such as "persist this" or "send that". A *host* carries those out. So the same
 //! code runs on any executor, and in the crate `quorate-sim`, which tests your service under repeatable faults.
-//!
-//! # Three depths of use
 //!
 //! 1. **`Server`** is the whole host for a tokio service, with files and encrypted links. Identical replicas find each
 //!    other. Processes without a server use `Client::connect`. This depth needs the feature `tokio`. Most users stop here.
@@ -45,7 +98,7 @@
 //! * *Sessions* end when they are closed, or when the client is silent for the session timeout. Their ephemeral nodes
 //!   are deleted in the transaction that ends the session, or in several if there are very many.
 //!
-//! # Quick start
+//! # Without tokio, files or a network
 //!
 //! ```
 //! use futures::executor::block_on;
