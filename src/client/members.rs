@@ -31,6 +31,7 @@ impl Client {
     /// # Ok(())
     /// # }
     /// ```
+    #[doc(alias("reconfig", "membership"))]
     pub fn change_members(&self, change: MemberChange) -> Call<Ensemble> {
         Call::composed(self, |client| async move {
             let seen = client.last_seen();

@@ -274,6 +274,7 @@ impl Client {
     /// session, and other clients may hold its locks. The last fifth is a margin for clocks that drift: the client's clock and
     /// each server's may run up to 10 % too fast or too slow.
     #[must_use]
+    #[doc(alias("lease"))]
     pub fn valid_until(&self) -> Option<Time> {
         self.handle.shared.valid_until()
     }
@@ -416,6 +417,7 @@ impl Client {
     }
 
     /// Starts a transaction of several writes: either all are executed, or none.
+    #[doc(alias("transaction", "txn", "batch"))]
     pub fn multi(&self) -> Multi {
         Multi::new(self)
     }
@@ -458,6 +460,7 @@ impl Client {
 
     /// Registers a persistent watch on the node and its list of children, or with [`recursive`](Watch::recursive) on
     /// everything below it. The node need not exist.
+    #[doc(alias("subscribe"))]
     pub fn watch(&self, path: impl Into<RequestPath>) -> Watch {
         Watch { client: self.clone(), path: path.into(), mode: WatchMode::Persistent, start: WatchStart::Now }
     }

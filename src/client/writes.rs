@@ -41,6 +41,7 @@ impl Create {
     }
 
     /// Makes the node ephemeral: it is deleted when the client's session ends.
+    #[doc(alias("lease"))]
     pub fn ephemeral(self) -> Self {
         self.lifetime(Lifetime::Ephemeral)
     }

@@ -82,6 +82,7 @@ impl Guard {
     /// }
     /// ```
     #[must_use]
+    #[doc(alias("fencing"))]
     pub fn token(&self) -> Zxid {
         self.token
     }

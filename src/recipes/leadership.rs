@@ -33,6 +33,7 @@ use super::{Contender, Lock, RecipeError};
 /// # }
 /// ```
 #[derive(Clone, Debug)]
+#[doc(alias("leader_election", "campaign", "singleton"))]
 pub struct Leadership {
     lock: Lock,
 }

@@ -24,6 +24,7 @@ use super::{Guard, RecipeError};
 /// # }
 /// ```
 #[derive(Clone, Debug)]
+#[doc(alias("mutex"))]
 pub struct Lock {
     pub(super) client: Client,
     pub(super) path: ZnodePath,

@@ -37,6 +37,7 @@ use super::{Group, Members, RecipeError, Registration, RegistrationDriver};
 /// # }
 /// ```
 #[derive(Clone, Debug)]
+#[doc(alias("discovery"))]
 pub struct Registry {
     client: Client,
     path: ZnodePath,

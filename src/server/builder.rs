@@ -133,6 +133,7 @@ impl ServerBuilder {
 
     /// Sets where to look for other replicas, each as `host:port`. A name may have several addresses, and may resolve late or
     /// change. It is enough that the seeds lead to one running replica.
+    #[doc(alias("discovery", "join"))]
     pub fn seeds(self, seeds: impl IntoIterator<Item = impl Into<String>>) -> Self {
         Self { seeds: Some(seeds.into_iter().map(Into::into).collect()), ..self }
     }
@@ -151,6 +152,7 @@ impl ServerBuilder {
 
     /// Sets how many replicas found the ensemble and vote in it; 3 by default. Further replicas are observers. An existing
     /// ensemble takes a new number once all its running replicas were started with it.
+    #[doc(alias("single_node", "standalone"))]
     pub fn voters(self, voters: usize) -> Self {
         Self { voters: Some(voters), ..self }
     }
@@ -170,6 +172,7 @@ impl ServerBuilder {
     ///
     /// So enough servers without data, which reach no server with data, found a second ensemble. To rule that out, pass `false`
     /// once the ensemble exists.
+    #[doc(alias("bootstrap"))]
     pub fn may_found(self, may_found: bool) -> Self {
         Self { founders: Some(Founders::all_voters_if(may_found)), ..self }
     }
@@ -179,6 +182,7 @@ impl ServerBuilder {
     ///
     /// Clients of the old ensemble may still hold locks. So the founding waits until no replica of it has answered for
     /// [`Timing::session_max`], which is 60 seconds by default.
+    #[doc(alias("bootstrap", "restore"))]
     pub fn found_from(self, backup: impl Into<PathBuf>) -> Self {
         Self { backup: Some(backup.into()), ..self }
     }

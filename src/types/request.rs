@@ -9,6 +9,7 @@ use super::{Acl, CreateMode, ErrorCode, Identity, RequestPath, SessionId, Stat, 
 
 /// The version that a node must have for a write to succeed.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default, Serialize, Deserialize)]
+#[doc(alias("cas", "compare_and_swap"))]
 pub enum ExpectedVersion {
     /// Any version; -1 in ZooKeeper's protocol.
     #[default]

@@ -74,6 +74,7 @@ impl fmt::Debug for Epoch {
 /// assert_eq!(first.next(), Some(Zxid::new(Epoch::new(3), 2)));
 /// ```
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize)]
+#[doc(alias("revision"))]
 pub struct Zxid(u64);
 
 impl Zxid {

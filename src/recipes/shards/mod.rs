@@ -67,6 +67,7 @@ type Strategy = dyn Fn(&[String], &[Option<usize>]) -> Vec<usize> + Send + Sync;
 /// # }
 /// ```
 #[derive(Clone)]
+#[doc(alias("partitions"))]
 pub struct Shards {
     client: Client,
     path: ZnodePath,
