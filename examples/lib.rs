@@ -42,8 +42,6 @@ mod guide {
     struct MachinePatterns;
     #[doc = include_str!("../docs/guide/by-hand.md")]
     struct ByHand;
-    #[doc = include_str!("../docs/guide/timeouts.md")]
-    struct Timeouts;
     #[doc = include_str!("../docs/guide/transport-and-storage.md")]
     struct TransportAndStorage;
 }
