@@ -6,11 +6,10 @@
 #                             refuses new closed types; needs cargo-semver-checks and python3
 set -euo pipefail
 cd "$(dirname "$0")/.."
+source scripts/releases.sh
 
 root=$PWD
 work=$root/target/api
-# Each release has all public items of the one before it, so one comparison covers them all.
-latest=4f662f75
 crates=(quorate quorate_admin quorate_server quorate_sim quorate_zookeeper)
 # The examples of e7dac91 that compile unchanged. Those that use `sim` or `protocol` cannot: these modules are crates now.
 first_examples=(configuration custom_transport fair_lock group_membership on_smol service_registry three_processes)
@@ -19,7 +18,7 @@ examples() {
     local package=$work/examples release name file
     rm -rf "$package"
     mkdir -p "$package/e7dac91"
-    for release in 2886e264 2cae4a54 194d3beb "$latest"; do
+    for release in "${releases[@]:1}"; do
         git archive --prefix "$release/" "$release:examples" | tar -x -m -C "$package"
         rm "$package/$release"/{Cargo.toml,lib.rs}
     done
@@ -83,16 +82,17 @@ describe() {
     for crate in "${crates[@]}"; do mv "target/doc/$crate.json" "$2"; done
 }
 
+# Each release has all public items of the one before it, so one comparison covers them all.
 compare() {
     local sources=$work/sources old new=$work/current crate status=0
-    old=$work/$latest-$(rustc --version | cut -d ' ' -f 2)
+    old=$work/$last_release-$(rustc --version | cut -d ' ' -f 2)
     mkdir -p "$work"
     if [[ ! -f $old/${crates[-1]}.json ]]; then
         rm -rf "$sources"
         mkdir "$sources"
-        git archive "$latest" | tar -x -m -C "$sources"
+        git archive "$last_release" | tar -x -m -C "$sources"
         # With the same version, cargo would take the release's crates for today's: they share the target folder.
-        git show "$latest:Cargo.toml" | sed 's/^version = "\(.*\)"/version = "\1+released"/' >"$sources/Cargo.toml"
+        git show "$last_release:Cargo.toml" | sed 's/^version = "\(.*\)"/version = "\1+released"/' >"$sources/Cargo.toml"
         describe "$sources" "$old"
         rm -rf "$sources"
     fi

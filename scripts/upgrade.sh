@@ -10,9 +10,7 @@
 # its servers.
 set -euo pipefail
 cd "$(dirname "$0")/.."
-
-last_release=4f662f75
-first_release=e7dac91
+source scripts/releases.sh
 
 upgrade() {
     local old status=0
