@@ -30,8 +30,9 @@ windows() {
     unshare --net true || exit 77
     local built=$CARGO_TARGET_DIR/x86_64-pc-windows-gnu/debug
     rm -f "$built"/deps/quorate-*.exe
-    cargo build --locked -Zbuild-std --target x86_64-pc-windows-gnu -p quorate-tests -p quorate-examples --features quorate-examples/tokio \
-        --test quorate --example embedded_quorum --example custom_storage --example replicas
+    local flags=(--locked -Zbuild-std --target x86_64-pc-windows-gnu --profile dev --features http,tokio)
+    cargo test "${flags[@]}" --no-run --lib
+    cargo build "${flags[@]}" --example embedded_quorum --example custom_storage --example replicas
     export WINEPREFIX=$CARGO_TARGET_DIR/wine WINEDEBUG=-all
     [ -d "$WINEPREFIX" ] || in_wine winecfg -v win10
     # Rust takes its entropy from a library that Wine 8 lacks.

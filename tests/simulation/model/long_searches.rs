@@ -1,5 +1,5 @@
 //! Model checking of membership changes. These searches take about a minute, so they run only on request:
-//! `cargo test --workspace --all-features --test long_searches`.
+//! `cargo long-tests --test long_searches`.
 #![allow(clippy::panic, reason = "a test fails by panicking")]
 
 mod holds;
