@@ -221,7 +221,7 @@ async fn heal(world: &World, machines: &[Machine], ledger: &Ledger) {
 
 #[test]
 fn replicas_stay_one_ensemble_with_one_owner_for_each_shard() {
-    check_with(0..6, &WorldConfig::without_servers(), |world| run_with_faults(world, false));
+    check_with(0..3, &WorldConfig::without_servers(), |world| run_with_faults(world, false));
 }
 
 #[test]

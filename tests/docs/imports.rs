@@ -1,19 +1,21 @@
 //! Checks the module boundaries in all crates: no import cycles, and one meaning for each public type name.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::LazyLock;
 
 use syn::visit::{self, Visit};
 use syn::{Attribute, Item, UseTree, Visibility};
 
 use crate::repository::{read, root};
 
-/// The source folder of each crate.
-const CRATES: [&str; 5] = ["src", "crates/admin/src", "crates/sim/src", "crates/zookeeper/src", "server/src"];
+static CRATES: LazyLock<[Crate; 5]> = LazyLock::new(|| {
+    ["src", "crates/admin/src", "crates/sim/src", "crates/zookeeper/src", "server/src"].map(Crate::read)
+});
 
 #[test]
 fn files_and_folders_import_each_other_only_where_the_architecture_gives_a_reason() {
-    let crates = CRATES.into_iter().map(Crate::read);
-    let found: BTreeSet<_> = crates.flat_map(|it| [it.file_cycles(), it.folder_cycles()]).flatten().collect();
+    let found: BTreeSet<_> =
+        CRATES.iter().flat_map(|it| [it.file_cycles(), it.folder_cycles()]).flatten().collect();
     let architecture = read("ARCHITECTURE.md");
     let rows = architecture.lines().skip_while(|line| !line.starts_with("| import cycle |")).skip(2);
     let explained: BTreeSet<_> =
@@ -23,9 +25,9 @@ fn files_and_folders_import_each_other_only_where_the_architecture_gives_a_reaso
 
 #[test]
 fn no_two_public_types_have_the_same_name() {
-    let mut files = BTreeMap::<String, Vec<String>>::new();
-    for module in CRATES.into_iter().flat_map(|folder| Crate::read(folder).modules.into_values()) {
-        for name in module.public_types {
+    let mut files = BTreeMap::<&str, Vec<String>>::new();
+    for module in CRATES.iter().flat_map(|it| it.modules.values()) {
+        for name in &module.public_types {
             files.entry(name).or_default().push(module.file.clone());
         }
     }

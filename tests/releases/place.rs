@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::{env, fs, io};
 
 use futures::FutureExt as _;
@@ -24,7 +25,9 @@ pub(crate) struct Place {
 
 impl Place {
     pub(crate) fn new(test: &str, subnet: &'static str) -> Self {
-        let dir = env::temp_dir().join(format!("quorate-releases-{test}-{}", std::process::id()));
+        static PLACES: AtomicU32 = AtomicU32::new(0);
+        let number = PLACES.fetch_add(1, Ordering::Relaxed);
+        let dir = env::temp_dir().join(format!("quorate-releases-{test}-{}-{number}", std::process::id()));
         Self { dir, subnet, streams: Arc::default() }
     }
 

@@ -114,13 +114,15 @@ async fn replicas_keep_their_ids_machine_and_shards_and_admit_another() {
     if let Some(out) = new_fixture("replicas") {
         write(&out).await;
     }
-    for fixture in fixtures("replicas") {
-        let place = Place::new("replicas", OTHER_SUBNET).with(&fixture);
+    let open = async |fixture: &Path| {
+        let place = Place::new("replicas", OTHER_SUBNET).with(fixture);
         let mut servers = start(&place, &IDS).await;
         assert!(servers.iter().map(|server| server.node().server().number()).eq(IDS));
         servers.extend(start(&place, &[5]).await);
         assert_continues(servers).await;
-    }
+    };
+    // Each fixture waits for the session of its old owner to expire, so all run at once.
+    join_all(fixtures("replicas").iter().map(|fixture| open(fixture))).await;
 }
 
 #[tokio::test]
@@ -138,7 +140,7 @@ async fn voter_and_observer_are_rescued_with_their_machine_and_shards() {
         };
         assert_continues(join_all([1, 2, 3].map(start)).await).await;
     };
-    for fixture in fixtures("replicas") {
-        join_all(["1", "4"].map(|name| rescue_and_found(&fixture, name))).await;
-    }
+    let fixtures = fixtures("replicas");
+    join_all(fixtures.iter().flat_map(|fixture| ["1", "4"].map(|name| rescue_and_found(fixture, name))))
+        .await;
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::cluster::{Cluster, sid, write};
+use super::cluster::{Cluster, create, sid, write};
 use crate::peer::{Ensemble, PeerConfig, PeerEvent};
 use crate::types::{Acl, CreateMode, ServerId, Write};
 use crate::zab::SyncMode;
@@ -24,8 +24,9 @@ fn far_behind() -> (Cluster, ServerId) {
     let late = [1, 2, 3].map(sid).into_iter().find(|server| *server != leader).unwrap();
     cluster.stop(late);
     let client = cluster.connect(leader);
-    for number in 0..100 {
-        cluster.create(client, &format!("/n{number}"), CreateMode::PERSISTENT);
+    for first in (0..100).step_by(2) {
+        let pair = [first, first + 1].map(|number| create(&format!("/n{number}"), CreateMode::PERSISTENT));
+        cluster.ask(client, write(Write::Multi(pair.into()))).unwrap();
     }
     cluster.run_for(Duration::from_secs(2));
     cluster.events.clear();

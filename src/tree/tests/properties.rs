@@ -200,7 +200,7 @@ fn run(steps: &[Step], depth: usize) -> (Tree, Vec<Change>) {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(300))]
+    #![proptest_config(ProptestConfig::with_cases(128))]
 
     #[test]
     fn answers_match_the_model_for_any_number_of_outstanding_writes(

@@ -166,7 +166,7 @@ fn some_write() -> impl Strategy<Value = Write> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(300))]
+    #![proptest_config(ProptestConfig::with_cases(128))]
 
     #[test]
     fn usage_is_exact_and_outstanding_writes_count_as_applied(

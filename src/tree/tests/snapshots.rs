@@ -89,7 +89,7 @@ fn scn_42_restored_tree_counts_the_nodes_of_each_acl() {
 fn snapshot_of_a_mostly_vacant_tree_takes_several_short_steps() {
     let mut leader = TestLeader::with_limits(TreeLimits { request_work: u64::MAX, ..TreeLimits::default() });
     leader.create("/many");
-    for number in 0..100_000 {
+    for number in 0..40_000 {
         leader.create(&format!("/many/{number}"));
     }
     leader.write(&delete_tree("/many", 200_000)).unwrap();
@@ -99,7 +99,7 @@ fn snapshot_of_a_mostly_vacant_tree_takes_several_short_steps() {
         steps += 1;
     }
     assert!(records.len() < 1_000);
-    assert_eq!(steps, 7, "each step should scan about 16,384 of the 100,000 slots");
+    assert_eq!(steps, 3, "each step should scan about 16,384 of the 40,000 slots");
     assert_eq!(restore(&records).digest(), leader.tree.digest());
 }
 

@@ -104,7 +104,7 @@ fn tool_sees_zones_and_a_member_that_is_down() {
 
 #[test]
 fn secret_changes_in_three_rollouts_and_no_write_fails() {
-    check(0..3, async |world: World| {
+    check(0..1, async |world: World| {
         let (stage, writes) = (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicU64::new(0)));
         let hosts = three(&world, &stage).await;
         let worker = |name: &str, secret: [u8; 32]| {

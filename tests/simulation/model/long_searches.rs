@@ -1,4 +1,4 @@
-//! Model checking of membership changes. These searches take about a minute, so they run only on request:
+//! Model checking of two faults at once, and of membership changes. These searches take minutes, so they run only on request:
 //! `cargo long-tests --test long_searches`.
 #![allow(clippy::panic, reason = "a test fails by panicking")]
 
@@ -6,6 +6,12 @@ mod holds;
 
 use holds::assert_holds;
 use quorate_sim::model::{PeerBounds, ZabBounds};
+
+#[test]
+fn zab_is_correct_with_a_crash_and_a_partition_at_any_time() {
+    let faults = ZabBounds { proposals: 1, crashes: 1, partitions: 1, ..ZabBounds::new(3) };
+    assert_holds(&faults.check(), 5_000);
+}
 
 fn change(voters: &[u64], new_voters: &[u64]) -> ZabBounds {
     let (voters, new_voters) = (voters.to_vec(), new_voters.to_vec());

@@ -91,12 +91,6 @@ fn zab_is_correct_with_a_partition_at_any_time() {
 }
 
 #[test]
-fn zab_is_correct_with_a_crash_and_a_partition_at_any_time() {
-    let faults = ZabBounds { proposals: 1, crashes: 1, partitions: 1, ..ZabBounds::new(3) };
-    assert_holds(&faults.check(), 5_000);
-}
-
-#[test]
 fn reduced_search_visits_fewer_states() {
     let reduced = two_elections();
     let full = ZabBounds { reduced: false, ..two_elections() };

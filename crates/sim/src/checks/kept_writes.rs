@@ -32,7 +32,13 @@ impl World {
         }
     }
 
-    async fn write_to_ledger_with(&self, connect: impl Fn() -> Client, pause: Duration, end: Time) {
+    /// Writes to the ledger with the clients of `connect`, and waits for `pause` after each write.
+    pub(crate) async fn write_to_ledger_with(
+        &self,
+        connect: impl Fn() -> Client,
+        pause: Duration,
+        end: Time,
+    ) {
         let ledger = &self.inner().ledger;
         let mut client = connect();
         while self.now() < end {

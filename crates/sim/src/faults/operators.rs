@@ -27,7 +27,7 @@ impl Operators {
         // As in the server program, damaged data is not repaired automatically, but left to an operator.
         let files = StorageConfig { recovery: RecoveryPolicy::Strict, ..StorageConfig::default() };
         let mut config = WorldConfig { files, ..WorldConfig::default() };
-        config.limits.snapshot_every = 40;
+        config.limits.snapshot_every = 20;
         let world = World::with(seed, config);
         world.inner().checker().disable();
         let rng = SeededRng::seed_from_u64(seed);
@@ -37,7 +37,8 @@ impl Operators {
     /// Keeps sending writes for `duration`. Returns the number of acknowledged writes.
     async fn write(&self, duration: Duration) -> usize {
         let before = self.world.inner().ledger.len();
-        self.world.write_to_ledger(self.world.now() + duration).await;
+        let end = self.world.now() + duration;
+        self.world.write_to_ledger_with(|| self.world.client(), Duration::from_millis(40), end).await;
         self.world.inner().ledger.len() - before
     }
 

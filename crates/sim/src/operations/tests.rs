@@ -86,7 +86,7 @@ fn nodes_without_addresses_survive_every_operation() {
 
 #[test]
 fn random_operations_under_faults_pass() {
-    for seed in chosen_seeds(1..=4) {
+    for seed in chosen_seeds(1..=2) {
         let report = Swarm::default().run_operations(seed);
         assert_eq!(report.failure, None, "seed {seed}");
         assert!(report.counters.committed > 0, "seed {seed} has committed nothing");

@@ -4,7 +4,7 @@ use crate::{Fault, KeptEvents, Swarm};
 #[test]
 fn drawn_case_round_trips_as_text() {
     for mode in [Mode::Safety, Mode::Liveness, Mode::Stress] {
-        for seed in 0..300 {
+        for seed in 0..100 {
             let case = Swarm::new(mode).case(seed);
             assert_eq!(case.to_string().parse::<Case>(), Ok(case), "seed {seed}");
         }

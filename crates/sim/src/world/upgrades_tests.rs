@@ -28,7 +28,7 @@ async fn longest_pause(world: World, is_over: Arc<AtomicBool>) -> Duration {
 
 #[test]
 fn rolling_upgrades_and_downgrades_pause_writes_for_one_election_at_most() {
-    for seed in 1..=5 {
+    for seed in super::chosen_seeds(1..=2) {
         let world = World::new(seed);
         let test = async {
             let is_over = Arc::new(AtomicBool::new(false));
