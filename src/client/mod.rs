@@ -23,6 +23,7 @@ mod driver;
 mod entries;
 mod error;
 mod lease;
+pub(crate) mod lines;
 mod machine;
 mod mailbox;
 mod members;
@@ -77,6 +78,7 @@ pub(crate) use turns::Turn;
 pub use watch::{OneShotWatch, WatchStream};
 pub use writes::{Create, CreateIfAbsent, Delete, DeleteTree, SetAcl, SetData};
 
+use lines::Lines;
 use machine::SessionMachine;
 use mailbox::Mailbox;
 use observer::Observer;
@@ -134,6 +136,7 @@ struct Handle {
     /// That of the server that has started this client.
     host_state: OnceLock<Arc<HostState>>,
     turns: Turns,
+    lines: Lines,
     observer: Observer,
 }
 
@@ -189,6 +192,7 @@ impl Client {
             background,
             host_state: OnceLock::new(),
             turns: Turns::default(),
+            lines: Lines::default(),
             observer: driver.observer.clone(),
         });
         Ok((Self { handle, timeout: None, default_acl: None, keeps_parents: false, _handler: None }, driver))

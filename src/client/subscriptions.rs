@@ -1,5 +1,6 @@
 use std::collections::BTreeMap;
 
+use super::lines::LINES_IN_CHROOT;
 use super::subscription::Subscription;
 
 use crate::types::{RequestPath, WatchEvent, WatchTarget, Zxid, self_and_ancestors};
@@ -46,7 +47,8 @@ impl Subscriptions {
 
     /// Passes an event to the watches at its path and at all paths above it.
     pub(super) fn offer(&mut self, event: &WatchEvent) {
-        if self.all.is_empty() {
+        // The lines are outside a chroot, so a watch of its whole tree must not report them.
+        if self.all.is_empty() || event.path.as_str().starts_with(LINES_IN_CHROOT) {
             return;
         }
         for id in ids_at_and_above(&self.by_path, event.path.as_str()) {

@@ -11,17 +11,12 @@ use std::pin::pin;
 use std::time::Duration;
 
 use futures::future::{Either, join, select};
-use xxhash_rust::xxh3::xxh3_64;
 
 use crate::client::{Client, ClientError, OneShotWatch, Turn};
 use crate::types::{ErrorCode, ExpectedVersion, PathError, Write, ZnodePath};
 
 use super::RecipeError;
 use super::place::{NameMarkers, Place, if_exists, names, within};
-
-/// The parent of all lines. Below or beside the contended node, a line would need further permissions, make deletes fail, and
-/// appear in the user's listings and watches.
-const LINES: &str = "/zookeeper/turns";
 
 const TURN: NameMarkers = &["-turn-"];
 
@@ -63,9 +58,9 @@ enum State {
 }
 
 impl Line {
-    /// Returns the line of the node at `contended`. Its name is a hash, because everyone may read it.
+    /// Returns the line of the node at `contended`.
     pub(super) fn new(client: &Client, contended: &ZnodePath) -> Result<Self, PathError> {
-        let path = ZnodePath::parse(format!("{LINES}/{:016x}", xxh3_64(contended.as_str().as_bytes())))?;
+        let path = client.line_of(contended)?;
         let client = client.for_shared_nodes(MAX_PATIENCE);
         Ok(Self { client, path, place: None, state: State::New, patience: MIN_PATIENCE })
     }
@@ -115,19 +110,27 @@ impl Line {
                 State::Due
             });
         }
+        self.forget_wait();
+    }
+
+    /// Gives the first contender its whole time again.
+    pub(super) fn forget_wait(&self) {
+        self.client.forget_wait(&self.path);
     }
 
     /// Returns the next state. Fails if the place has become useless.
     async fn advance(&mut self) -> Result<State, RecipeError> {
         let Self { client, path, place: Some(place), state, patience } = self else { return Ok(State::Due) };
         if let State::Behind { first, previous } = state {
-            let mut waited = Duration::ZERO;
+            // Earlier calls count too. Their callers may have deadlines that are shorter than the patience.
+            let since = client.note_wait(path, first);
+            let left = |allowed: Duration| (since + allowed).since(client.clock().now().time);
             let mut allowed = *patience;
-            while within(client, allowed.saturating_sub(waited), &mut *previous).await?.is_none() {
+            while within(client, left(allowed), &mut *previous).await?.is_none() {
                 let Some(node) = if_exists(client.get(&*first).await)? else { break };
                 let asked = node.text().ok().and_then(|text| text.parse().ok()).unwrap_or(0);
-                (waited, allowed) = (allowed, Duration::from_millis(asked).min(MAX_PATIENCE));
-                if allowed <= waited {
+                allowed = Duration::from_millis(asked).min(MAX_PATIENCE);
+                if left(allowed).is_zero() {
                     // Delete the whole line, so that many dead contenders cost no more time than one.
                     let delete = Write::DeleteTree { path: (&*path).into(), limit: u32::MAX };
                     client.multi().check(&*first, ExpectedVersion::Any).write(delete).await?;

@@ -239,7 +239,10 @@ impl Consumer {
                         return Ok(item);
                     }
                 }
-                next => self.wait(next.map(|entry| entry.due.abs_diff(now))).await,
+                next => {
+                    line.forget_wait();
+                    self.wait(next.map(|entry| entry.due.abs_diff(now))).await;
+                }
             }
         }
     }

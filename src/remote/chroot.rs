@@ -1,5 +1,6 @@
 //! Translates paths for a client with a chroot, which sees one subtree as the whole tree.
 
+use crate::client::lines::{LINES, LINES_IN_CHROOT};
 use crate::machine::name_in;
 use crate::node::Delivery;
 use crate::peer::{Answer, Request, WatchRequest};
@@ -109,6 +110,8 @@ impl Chroot {
     fn enter_path(&self, path: &mut RequestPath) {
         if path.as_str() == "/" {
             *path = (&self.0).into();
+        } else if let Some(line) = with_top_replaced(path.as_str(), LINES_IN_CHROOT, LINES) {
+            *path = line.into();
         } else if path.as_str().starts_with('/') {
             *path = format!("{}{}", self.0, path.as_str()).into();
         }
@@ -142,8 +145,18 @@ impl Chroot {
             own.map(|own| if own.is_empty() { "/" } else { own }).and_then(|own| ZnodePath::parse(own).ok())
         {
             *path = own;
+        } else if let Some(line) = with_top_replaced(path.as_str(), LINES, LINES_IN_CHROOT)
+            && let Ok(line) = ZnodePath::parse(line)
+        {
+            *path = line;
         }
     }
+}
+
+/// Returns `path` with `new` in the place of `old`, if it is at or below `old`.
+fn with_top_replaced(path: &str, old: &str, new: &str) -> Option<String> {
+    let rest = path.strip_prefix(old)?;
+    (rest.is_empty() || rest.starts_with('/')).then(|| format!("{new}{rest}"))
 }
 
 #[cfg(test)]

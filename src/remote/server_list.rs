@@ -34,6 +34,7 @@ impl ServerList {
         let mut connectors = BTreeMap::new();
         let (client, mut driver) =
             Client::new(self.update(&mut connectors, &root), Arc::clone(&self.clock), self.options.clone())?;
+        client.set_chroot(&root);
         let mut list = self.clone();
         let task = self.runtime.spawn(async move {
             loop {

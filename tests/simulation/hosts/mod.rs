@@ -1,5 +1,6 @@
 //! A service in the simulator: hosts, the replicas that run on them, and its own machines.
 
+mod chroots;
 mod deployments;
 mod interrupted_restore;
 mod machines;

@@ -115,6 +115,38 @@ fn paused_contenders_block_neither_others_nor_a_delete() {
     });
 }
 
+/// Returns how many of ten calls miss a deadline of 0.3 seconds, after other clients have stopped in the middle of theirs.
+async fn missed_deadlines(world: &World, call: impl AsyncFn(&Client)) -> usize {
+    let clients = clients(world, 9).await;
+    let mut paused = Box::pin(join_all(clients[1..].iter().map(async |client| {
+        for _ in 0..10 {
+            call(client).await;
+        }
+    })));
+    assert!(world.timeout(SECOND / 2, &mut paused).await.is_none());
+    let mut missed = 0;
+    for _ in 0..10 {
+        if world.timeout(SECOND * 3 / 10, call(&clients[0])).await.is_none() {
+            missed += 1;
+        }
+    }
+    missed
+}
+
+#[test]
+fn callers_with_short_deadlines_get_past_paused_contenders() {
+    check_with(0..1, &distant(), async |world: World| {
+        let queue = Queue::new(&world.client(), "/jobs").unwrap();
+        join_all((0..50).map(|_| queue.put(""))).await;
+        let missed = [
+            missed_deadlines(&world, add).await,
+            missed_deadlines(&world, put).await,
+            missed_deadlines(&world, take).await,
+        ];
+        assert!(missed.iter().all(|missed| *missed <= 2), "{missed:?}");
+    });
+}
+
 #[test]
 fn paused_consumers_do_not_block_an_item() {
     check_with(0..1, &distant(), async |world: World| {
