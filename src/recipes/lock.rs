@@ -72,7 +72,8 @@ impl Lock {
     ///
     /// # Errors
     ///
-    /// Returns the same errors as [`acquire`](Self::acquire).
+    /// Returns the same errors as [`acquire`](Self::acquire). While the disks are full, it fails with
+    /// [`DiskFull`](crate::ErrorCode::DiskFull).
     pub async fn try_acquire(&self) -> Result<Option<Guard>, RecipeError> {
         self.try_acquire_as(LOCK, LOCK).await
     }
@@ -95,7 +96,7 @@ impl Lock {
         own: NameMarkers,
         blocking: NameMarkers,
     ) -> Result<Option<Guard>, RecipeError> {
-        let place = Place::join(&self.client, &self.path, own, &self.name).await?;
+        let place = Place::try_join(&self.client, &self.path, own, &self.name).await?;
         if place.previous(blocking).await?.is_none() {
             return Ok(Some(Guard::new(place)));
         }

@@ -135,6 +135,16 @@ impl Place {
         kinds: NameMarkers,
         name: &str,
     ) -> Result<Self, RecipeError> {
+        wait_for_space(client, || Self::try_join(client, parent, kinds, name)).await
+    }
+
+    /// Like [`join`](Self::join), but does not wait while the disks are full.
+    pub(super) async fn try_join(
+        client: &Client,
+        parent: &ZnodePath,
+        kinds: NameMarkers,
+        name: &str,
+    ) -> Result<Self, RecipeError> {
         // If there is no session yet, wait for it with `sync`, which respects the client's timeout. `connected` alone
         // could wait forever.
         let session = match client.session_id() {
@@ -160,7 +170,8 @@ impl Place {
         node: &str,
         data: &str,
     ) -> Result<Option<Self>, RecipeError> {
-        match Self::create(client, parent, node, data, CreateMode::EPHEMERAL).await {
+        match wait_for_space(client, || Self::create(client, parent, node, data, CreateMode::EPHEMERAL)).await
+        {
             Err(RecipeError::Client(error)) if error.is(ErrorCode::NodeExists) => Ok(None),
             place => place.map(Some),
         }
@@ -173,15 +184,8 @@ impl Place {
         data: &str,
         mode: CreateMode,
     ) -> Result<Self, RecipeError> {
-        let path = parent.join(node)?;
-        loop {
-            match client.own_with_containers(&path, data.as_bytes(), mode).await {
-                // A contender waits for space as it waits for a quorum.
-                Err(error) if error.is(ErrorCode::DiskFull) && !client.has_timeout() => {}
-                node => return Ok(Self { client: client.clone(), parent: parent.clone(), node: node? }),
-            }
-            client.clock().sleep_until(client.clock().now().time + DISK_DELAY).await;
-        }
+        let node = client.own_with_containers(&parent.join(node)?, data.as_bytes(), mode).await?;
+        Ok(Self { client: client.clone(), parent: parent.clone(), node })
     }
 
     /// Waits until no contender of the `blocking` kinds is ahead in line. Wakes only when the nearest such contender
@@ -281,6 +285,20 @@ pub(super) async fn wait_until_deleted(client: &Client, path: &ZnodePath) -> Res
         if changed(client, found.watch).await?.is_some_and(|event| event.kind == WatchEventKind::Deleted) {
             return Ok(());
         }
+    }
+}
+
+/// Repeats `attempt` while the disks are full, unless the client has a timeout. A contender waits for space as it waits for a quorum.
+async fn wait_for_space<F: Future<Output = Result<Place, RecipeError>>>(
+    client: &Client,
+    attempt: impl Fn() -> F,
+) -> Result<Place, RecipeError> {
+    loop {
+        match attempt().await {
+            Err(RecipeError::Client(error)) if error.is(ErrorCode::DiskFull) && !client.has_timeout() => {}
+            place => return place,
+        }
+        client.clock().sleep_until(client.clock().now().time + DISK_DELAY).await;
     }
 }
 

@@ -63,7 +63,7 @@ impl Semaphore {
     /// Returns an error if the session ends, or if the servers refuse a request.
     pub async fn acquire(&self) -> Result<Guard, RecipeError> {
         let _turn = self.turn.acquire().await?;
-        let place = self.join().await?;
+        let place = Place::join(&self.turn.client, &self.leases, PERMIT, &self.turn.name).await?;
         place.wait_for_fewer(self.permits, PERMIT).await?;
         Ok(Guard::new(place))
     }
@@ -81,19 +81,16 @@ impl Semaphore {
     ///
     /// # Errors
     ///
-    /// Returns the same errors as [`acquire`](Self::acquire).
+    /// Returns the same errors as [`acquire`](Self::acquire). While the disks are full, it fails with
+    /// [`DiskFull`](crate::ErrorCode::DiskFull).
     pub async fn try_acquire(&self) -> Result<Option<Guard>, RecipeError> {
         // Skips the `turn` lock. A permit can be free even while another client holds that lock: that client may be
         // about to take one of several free permits.
-        let place = self.join().await?;
+        let place = Place::try_join(&self.turn.client, &self.leases, PERMIT, &self.turn.name).await?;
         if place.count_in_front(PERMIT).await? < self.permits {
             return Ok(Some(Guard::new(place)));
         }
         place.leave().await?;
         Ok(None)
-    }
-
-    async fn join(&self) -> Result<Place, RecipeError> {
-        Place::join(&self.turn.client, &self.leases, PERMIT, &self.turn.name).await
     }
 }

@@ -6,6 +6,7 @@ mod barriers;
 mod config;
 mod containers;
 mod contention;
+mod full_disks;
 mod groups;
 mod guards;
 mod keys;
