@@ -91,11 +91,11 @@ impl<T> ServiceHandle<T> {
     /// Sets how the service drains at its shutdown, for this handle and its clones.
     ///
     /// After its readiness has ended, it keeps serving for `pause`. Choose the time that your load balancer needs to notice; by
-    /// default there is no pause. Then it waits up to `limit` for the handlers that still run; by default for five seconds. In the
-    /// second half of that time, it admits no new ones.
+    /// default there is no pause. Then it waits up to `limit` for the handlers that still run. In the second half of that time, it
+    /// admits no new ones. By default the limit is five seconds, and a wait for the requests of its shards uses up the first half.
     #[must_use]
     pub fn with_drain(self, pause: Duration, limit: Duration) -> Self {
-        self.0.write().drain = Drain { pause, limit };
+        self.0.write().drain = Drain { pause, limit: Some(limit) };
         self
     }
 

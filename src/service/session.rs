@@ -24,19 +24,28 @@ const LINGER: Duration = Duration::from_secs(1);
 
 type Task = AbortOnDropHandle<Result<(), BoxError>>;
 
+/// How a task ends at the shutdown.
+enum Kind {
+    /// A member of shards ends by itself. Its work has this grace.
+    Member(Duration),
+    /// Any other task is aborted.
+    Other,
+}
+
 /// One session of a [service](super::ServiceHandle), as its set-up gets it.
 #[derive(Clone, Debug)]
 pub struct SessionScope {
     client: Client,
     phases: Phases,
-    /// Each with whether it ends by itself at the shutdown.
-    tasks: mpsc::UnboundedSender<(Task, bool)>,
+    tasks: mpsc::UnboundedSender<(Task, Kind)>,
 }
 
 /// The tasks of a session. Dropping this aborts them.
 pub(super) struct Tasks {
     pub(super) phases: Phases,
-    new: mpsc::UnboundedReceiver<(Task, bool)>,
+    /// The longest grace of the members.
+    pub(super) grace: Duration,
+    new: mpsc::UnboundedReceiver<(Task, Kind)>,
     members: FuturesUnordered<Task>,
     others: FuturesUnordered<Task>,
 }
@@ -46,7 +55,10 @@ impl SessionScope {
         let (tasks, new) = mpsc::unbounded();
         let (members, others) = Default::default();
         let phases = Phases::default();
-        (Self { client, phases: phases.clone(), tasks }, Tasks { phases, new, members, others })
+        (
+            Self { client, phases: phases.clone(), tasks },
+            Tasks { phases, grace: Duration::ZERO, new, members, others },
+        )
     }
 
     /// Returns the client of this session.
@@ -58,13 +70,14 @@ impl SessionScope {
     /// Runs `task` until the session ends. If it returns an error or panics while the session lives, the service ends with that
     /// error. For a job that only one replica runs, use [`lead`](Self::lead).
     pub fn spawn(&self, task: impl Future<Output = Result<(), BoxError>> + Send + 'static) {
-        self.add(task.boxed(), false);
+        self.add(task.boxed(), Kind::Other);
     }
 
     /// Runs a singleton job: `job` runs on the one replica that has the `leadership`, and is dropped when that is lost.
     ///
     /// A job that returns an error or panics is logged. After a pause, the next replica in line starts it again. The pause begins
-    /// at 0.1 seconds, and doubles up to 30. A job that returns `Ok` is done until the leadership moves.
+    /// at 0.1 seconds, and doubles up to 30. A job that returns `Ok` is done until the leadership moves. With
+    /// `panic = "abort"`, a panic ends the process instead.
     pub fn lead<F: Future<Output = Result<(), BoxError>> + Send + 'static>(
         &self,
         leadership: Leadership,
@@ -76,8 +89,8 @@ impl SessionScope {
     /// Makes this process a member of `shards` until the session ends, and hands its shards over at the shutdown. `address` and
     /// `work` are as for [`Shards::serve_in_tasks`]. Returns the router for the handlers.
     ///
-    /// The process gets shards once the set-up has returned. If that takes more than two seconds, it gets them meanwhile for
-    /// trials of 4, 8, 16 … seconds, so a set-up may wait for its own shards.
+    /// The process gets shards once the set-up has returned. If that takes more than two seconds, it gets them meanwhile, so a
+    /// set-up may wait for its own shards. While another replica is ready, it keeps them only for trials of 4, 8, 16 … seconds.
     ///
     /// # Errors
     ///
@@ -92,7 +105,7 @@ impl SessionScope {
     }
 
     fn add_job(&self, leadership: Leadership, job: Work<Term>) {
-        self.add(work::lead(self.client.clone(), leadership, job).boxed(), false);
+        self.add(work::lead(self.client.clone(), leadership, job).boxed(), Kind::Other);
     }
 
     fn join_shards(
@@ -103,14 +116,15 @@ impl SessionScope {
     ) -> BoxFuture<'_, Result<Router, RecipeError>> {
         Box::pin(async move {
             let router = shards.router().await?;
-            self.add(work::serve(shards, address, work, self.phases.clone()).boxed(), true);
+            let kind = Kind::Member(shards.grace);
+            self.add(work::serve(shards, address, work, self.phases.clone()).boxed(), kind);
             Ok(router)
         })
     }
 
-    fn add(&self, task: BoxFuture<'static, Result<(), BoxError>>, is_member: bool) {
+    fn add(&self, task: BoxFuture<'static, Result<(), BoxError>>, kind: Kind) {
         // If the session has ended, this drops the task.
-        drop(self.tasks.unbounded_send((AbortOnDropHandle::new(tokio::spawn(task)), is_member)));
+        drop(self.tasks.unbounded_send((AbortOnDropHandle::new(tokio::spawn(task)), kind)));
     }
 }
 
@@ -160,7 +174,13 @@ impl Tasks {
         drop(timeout(LINGER, join_all(self.others)).await);
     }
 
-    fn push(&mut self, (task, is_member): (Task, bool)) {
-        if is_member { &self.members } else { &self.others }.push(task);
+    fn push(&mut self, (task, kind): (Task, Kind)) {
+        match kind {
+            Kind::Member(grace) => {
+                self.grace = self.grace.max(grace);
+                self.members.push(task);
+            }
+            Kind::Other => self.others.push(task),
+        }
     }
 }

@@ -15,15 +15,19 @@ const ROUTER_LAG: Duration = Duration::from_secs(1);
 /// The time between two looks at the handlers.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
+/// How long a shutdown waits for requests, unless the host has set a limit.
+const DEFAULT_LIMIT: Duration = Duration::from_secs(5);
+
 /// How long a service serves after the signal.
 #[derive(Clone, Copy)]
 pub(super) struct Drain {
     pub(super) pause: Duration,
-    pub(super) limit: Duration,
+    /// The time for the handlers after the hand-over, if the host has set one.
+    pub(super) limit: Option<Duration>,
 }
 
 impl Drain {
-    pub(super) const DEFAULT: Self = Self { pause: Duration::ZERO, limit: Duration::from_secs(5) };
+    pub(super) const DEFAULT: Self = Self { pause: Duration::ZERO, limit: None };
 
     /// Serves until no more requests are expected and none is open, and then ends the tasks. `withdraw_if_idle` gets whether new
     /// requests are still admitted, and returns whether the last one has ended.
@@ -35,18 +39,25 @@ impl Drain {
         Box::pin(async move {
             let pause = if tasks.phases.is_set_up.is_cancelled() { self.pause } else { Duration::ZERO };
             sleep(pause).await;
+            let began = Instant::now();
             tasks.hand_over().await;
+            let limit = self.limit.unwrap_or(DEFAULT_LIMIT);
+            // The hand-over has waited for requests too. But a request that was just admitted still gets half of the limit.
+            let spent = match self.limit {
+                None => began.elapsed().saturating_sub(tasks.grace).min(limit / 2),
+                Some(_) => Duration::ZERO,
+            };
             sleep(pause.min(ROUTER_LAG)).await;
             let handlers = async {
                 // Requests on connections that are kept alive may overlap for ever. A refusal is better for those than a cut.
                 let began = Instant::now();
-                while !withdraw_if_idle(began.elapsed() < self.limit / 2) {
+                while !withdraw_if_idle(spent + began.elapsed() < limit / 2) {
                     sleep(POLL_INTERVAL).await;
                 }
             };
-            if timeout(self.limit, handlers).await.is_err() {
+            if timeout(limit - spent, handlers).await.is_err() {
                 tracing::warn!(
-                    limit = ?self.limit,
+                    ?limit,
                     "the service stops although handlers still run; keep no result of `current` or `client`, or raise the limit \
                      of `with_drain`"
                 );

@@ -60,15 +60,35 @@ pub(super) async fn serve(
     phases: Phases,
 ) -> Result<(), BoxError> {
     let Phases { is_set_up, hands_over } = &phases;
-    let (mut pause, (mut trial, mut next_pause)) = (SET_UP_TIME, FIRST_TRIAL);
+    hands_over.run_until_cancelled(timeout(SET_UP_TIME, is_set_up.cancelled())).await;
+    let unready = async {
+        // If this fails, the others only take this replica for a ready one.
+        is_set_up.run_until_cancelled(shards.stay_unready(&address)).await;
+        pending().await
+    };
+    tokio::select! {
+        biased;
+        never = unready => never,
+        ended = serve_in_trials(&shards, &address, work, &phases) => ended,
+    }
+}
+
+/// Serves the shards, and pauses after each trial that ends before the set-up has returned.
+async fn serve_in_trials(
+    shards: &Shards,
+    address: &str,
+    work: Work<Shard>,
+    phases: &Phases,
+) -> Result<(), BoxError> {
+    let Phases { is_set_up, hands_over } = phases;
+    let (mut trial, mut pause) = FIRST_TRIAL;
     loop {
-        hands_over.run_until_cancelled(timeout(pause, is_set_up.cancelled())).await;
         let has_shard = CancellationToken::new();
         let first_shard = has_shard.clone();
         let trial_fails = async move {
             // The session of a killed predecessor may still have the shards.
             first_shard.cancelled().await;
-            if timeout(trial, is_set_up.cancelled()).await.is_ok() {
+            if is_set_up.run_until_cancelled(end_of_trial(shards, address, trial)).await.is_none() {
                 pending().await
             }
         };
@@ -77,12 +97,28 @@ pub(super) async fn serve(
             has_shard.cancel();
             work(shard)
         };
-        shards.serve_in_tasks(address.clone(), stop, work).await?;
+        shards.serve_in_tasks(address, stop, work).await?;
         if hands_over.is_cancelled() {
             return Ok(());
         }
-        (pause, trial, next_pause) = (next_pause, trial.saturating_mul(2), next_pause.saturating_mul(3));
         tracing::warn!(?pause, "`set_up` has not returned, so this replica gives its shards to the others");
+        hands_over.run_until_cancelled(timeout(pause, is_set_up.cancelled())).await;
+        trial = trial.saturating_mul(2);
+        pause = pause.saturating_mul(3);
+    }
+}
+
+/// Waits until another replica was ready to take the shards both before and after a `trial`. So of replicas that start together,
+/// the first to be ready does not interrupt the others.
+async fn end_of_trial(shards: &Shards, address: &str, trial: Duration) {
+    let mut had_taker = false;
+    loop {
+        let has_taker = shards.has_other_ready_member(address).await.unwrap_or(true);
+        if had_taker && has_taker {
+            return;
+        }
+        had_taker = has_taker;
+        sleep(trial).await;
     }
 }
 

@@ -4,6 +4,7 @@
 //! |---|---|---|
 //! | `count` | the number of shards | the first user |
 //! | `members/…` | the address of a member; ephemeral | each member |
+//! | `unready/…` | the address of a member whose service is still being set up; ephemeral | that member |
 //! | `planner/…` | the candidates of a [`Leadership`](super::Leadership) | each member |
 //! | `target` | which member should own each shard | the planner |
 //! | `owners/NUMBER` | the address of a shard's owner; ephemeral | that owner |
@@ -13,6 +14,8 @@
 mod member;
 mod owner;
 mod planner;
+#[cfg(feature = "tokio-no-provider")]
+mod readiness;
 mod router;
 mod strategy;
 mod target;
@@ -72,7 +75,7 @@ pub struct Shards {
     client: Client,
     path: ZnodePath,
     count: u32,
-    grace: Duration,
+    pub(crate) grace: Duration,
     strategy: Arc<Strategy>,
     /// Whether a shard that moves waits for its work, which observes the grace itself.
     awaits_work: bool,

@@ -131,11 +131,53 @@ fn set_up_that_hangs_keeps_no_shards_and_one_that_panics_is_an_error() {
 }
 
 #[test]
-fn set_up_may_wait_for_its_own_shard() {
-    check(0..1, async |world: World| {
+fn set_ups_that_wait_for_their_shards_are_not_interrupted_while_none_is_ready() {
+    check(0..2, async |world: World| {
         let apps = start(&world, 0..3, Release::SetUpWarmsAShard).await;
-        world.sleep(seconds(32)).await;
+        world.sleep(seconds(8)).await;
         assert!(apps.iter().all(|app| app.service.current().is_ok()) && serve_all_keys(&apps));
+        // Now they are ready, and take the shards of a set-up that hangs.
+        App::start(&world, 3, Release::SetUpHangs);
+        world.sleep(seconds(10)).await;
+        assert!(serve_all_keys(&apps));
+    });
+}
+
+#[test]
+fn set_up_may_wait_for_its_own_shard_beside_ready_replicas() {
+    check(0..1, async |world: World| {
+        start(&world, 0..3, Release::Good).await;
+        let late = App::start(&world, 3, Release::SetUpWarmsAShard);
+        world.sleep(seconds(32)).await;
+        assert!(late.service.current().is_ok());
+    });
+}
+
+/// Returns the whole seconds that a shutdown takes while the host keeps a client and the routes of all keys.
+async fn shutdown_with_kept_results(world: &World, app: &App) -> u64 {
+    let _client = app.client();
+    let _routes: Vec<_> = (0..50).map(|key| app.service.current().unwrap().route([key])).collect();
+    let signal = world.now();
+    app.sigterm.notify_one();
+    app.host.exited().await;
+    world.now().since(signal).as_secs()
+}
+
+#[test]
+fn shutdown_keeps_its_nine_seconds_beside_a_kept_client_and_kept_routes() {
+    check(0..1, async |world: World| {
+        let apps = start(&world, 0..3, Release::Good).await;
+        let took = shutdown_with_kept_results(&world, &apps[0]).await;
+        assert!(took < 9, "{took}");
+    });
+}
+
+#[test]
+fn handlers_have_the_whole_limit_of_with_drain_after_a_slow_hand_over() {
+    check(0..1, async |world: World| {
+        let apps = start(&world, 0..3, Release::Good).await;
+        drop(apps[0].service.clone().with_drain(Duration::ZERO, seconds(5)));
+        assert_eq!(shutdown_with_kept_results(&world, &apps[0]).await, 10);
     });
 }
 
