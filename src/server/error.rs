@@ -103,7 +103,7 @@ pub enum ReplicaError {
          ensemble from a backup"
     )]
     NotAReplica(String),
-    /// Enough new replicas have found no ensemble for the longest session timeout, but `may_found(false)` forbids what `found_from` asks for.
+    /// `may_found(false)` forbids what `found_from` asks for. Only 0.1.4 returns this; other releases keep waiting for an ensemble.
     #[error(
         "this replica finds no ensemble, and `may_found(false)` keeps it from founding one with `found_from`. If the ensemble \
          is lost for good, start all replicas with `may_found(true)`. Otherwise start the replicas that have data, and remove \

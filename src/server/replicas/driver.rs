@@ -82,6 +82,9 @@ impl Driver {
                 Some(Output::Call(target, question)) => {
                     self.spawn(call(endpoint, target, question).map(Some))
                 }
+                Some(Output::Log(waiting)) if waiting.is_error() => {
+                    tracing::error!(unanswered = ?waiting.unanswered, "{waiting}");
+                }
                 Some(Output::Log(waiting)) => tracing::warn!(unanswered = ?waiting.unanswered, "{waiting}"),
                 Some(output) => return output,
                 None => self.wait(deadline).await,

@@ -43,7 +43,7 @@ pub(super) enum Operation {
     RestoreOnObserver,
     /// From the directory of one server: with `Survivor`, or with `rescue` and `found_from`.
     Recover,
-    /// First with `may_found(false)`, which is refused.
+    /// First with `may_found(false)`, with which the replicas must wait.
     RescueWithoutFounding,
     /// First beside the running servers, where the replicas must wait.
     MoveToSeeds,

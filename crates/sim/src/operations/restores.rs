@@ -77,10 +77,11 @@ impl Operator<'_> {
         self.site.world.sleep(WATCHED).await;
         for number in self.members() {
             let refusal = self.site.with(number, |computer| computer.refusal.clone()).flatten();
-            if !refusal.as_ref().is_some_and(|refusal| refusal.contains("may_found")) {
-                return Err(format!("host {number} may not found, and its start ends with {refusal:?}"));
+            if refusal.is_some() || self.site.ask(number, async |_| Ok(())).await.is_ok() {
+                return Err(format!("host {number} must wait, but its start has ended with {refusal:?}"));
             }
         }
+        self.stop(self.members()).await;
         self.found_from(&saved).await
     }
 

@@ -15,6 +15,8 @@ pub(super) enum Awaited {
     Seeds,
     /// An ensemble, because the settings forbid a founding.
     Ensemble,
+    /// The same, although the settings also name a backup for a founding.
+    EnsembleDespiteBackup,
     /// The ensemble whose members were at these addresses.
     SeenEnsemble(Addresses),
     /// The end of the processes at these seeds, which have another credential or name, or a fixed list.
@@ -57,6 +59,11 @@ impl Waiting {
             |(target, failure): (&Target, &Failure)| format!("{}: {}", target.address, failure.cause);
         Self { awaited, unanswered: failures.into_iter().take(MAX_NAMED).map(describe).collect() }
     }
+
+    /// Returns whether the replica waits because its settings contradict each other.
+    pub(crate) fn is_error(&self) -> bool {
+        self.awaited == Awaited::EnsembleDespiteBackup
+    }
 }
 
 impl fmt::Display for Waiting {
@@ -70,6 +77,11 @@ impl fmt::Display for Waiting {
             Awaited::Ensemble => f.write_str(
                 "an ensemble, because it has `may_found(false)`. Start the replicas that have data, and check the `seeds`. \
                  Only if the ensemble is lost for good, start all replicas without that setting",
+            ),
+            Awaited::EnsembleDespiteBackup => f.write_str(
+                "an ensemble, because `may_found(false)` keeps it from founding one with `found_from`. If the ensemble is lost \
+                 for good, start all replicas with `may_found(true)`. Otherwise start the replicas that have data, and remove \
+                 `found_from`",
             ),
             Awaited::SeenEnsemble(at) => write!(
                 f,

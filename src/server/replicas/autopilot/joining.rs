@@ -36,8 +36,6 @@ pub(super) struct Joining {
     strangers: BTreeSet<String>,
     /// The start, or the last time that a member of an ensemble or a stranger has answered.
     quiet_since: Time,
-    /// Since when enough replicas are present for a founding that their settings forbid.
-    forbidden_since: Option<Time>,
     has_checked_backup: bool,
     waiting: Waiting,
     next_log: Time,
@@ -61,7 +59,6 @@ impl Joining {
             seen: BTreeSet::new(),
             strangers: BTreeSet::new(),
             quiet_since: core.now,
-            forbidden_since: None,
             has_checked_backup: false,
             waiting: core.waiting(Awaited::Seeds),
             next_log: core.now + FIRST_LOG,
@@ -142,7 +139,6 @@ impl Joining {
         let is_patient = core.now.since(self.unchanged.0) < PATIENCE.0 || self.unchanged.1 < PATIENCE.1;
         let round = Round { own: &own, answers, recent, obstacle, hesitation, is_patient };
         let step = round.decide()?;
-        self.check_rescue(core, &step, &round)?;
         let could_found = round.answers.len() + 1 >= own.voters;
         let step = self.with_advice(core.now, step, &round);
 
@@ -248,24 +244,11 @@ impl Joining {
     /// Returns why the settings keep this replica from beginning a founding now.
     fn hesitation(&self, core: &Core) -> Option<Awaited> {
         if !core.settings.may_found {
-            return Some(Awaited::Ensemble);
+            let has_backup = core.settings.old_leases.is_some();
+            return Some(if has_backup { Awaited::EnsembleDespiteBackup } else { Awaited::Ensemble });
         }
         let left = (self.quiet_since + core.settings.old_leases?).since(core.now);
         (!left.is_zero()).then_some(Awaited::Leases(left))
-    }
-
-    /// Returns an error if only `may_found(false)` has kept the replicas from using their backup, for as long as a founding from
-    /// it would have waited. They would wait for ever otherwise.
-    fn check_rescue(&mut self, core: &Core, step: &Step, round: &Round<'_>) -> Result<(), ReplicaError> {
-        let is_forbidden =
-            *step == Step::Wait(Awaited::Ensemble) && round.recent.iter().all(|it| !it.may_found);
-        let are_enough = round.recent.len() + 1 >= round.own.voters;
-        self.forbidden_since =
-            self.forbidden_since.or(are_enough.then_some(core.now)).filter(|_| is_forbidden);
-        match self.forbidden_since.zip(core.settings.old_leases) {
-            Some((since, wait)) if since + wait <= core.now => Err(ReplicaError::MayNotFound),
-            _ => Ok(()),
-        }
     }
 
     /// Replaces a long wait for founders that do not answer by one with advice.
