@@ -221,6 +221,8 @@ pub struct PeerConfig {
     pub(crate) allows_direct_reads: bool,
     pub(crate) gives_way: bool,
     pub(crate) founding: FoundingPolicy,
+    /// What the host has passed to `set_founds_when_all_are_new`, if it has called that.
+    pub(crate) chosen_founders: Option<Founders>,
     /// Whether `ensemble` counts only until the server has stored members. Then nobody edits it, and it is never adopted.
     pub(crate) list_is_only_initial: bool,
     /// The feature levels that the server supports. Only tests set it, to simulate other versions of the library.
@@ -248,6 +250,7 @@ impl PeerConfig {
             allows_direct_reads: true,
             gives_way: true,
             founding: FoundingPolicy::new(Founders::Nobody),
+            chosen_founders: None,
             list_is_only_initial: false,
             levels: LEVELS,
             highest_introduced: HIGHEST_INTRODUCED,
@@ -264,6 +267,7 @@ impl PeerConfig {
     /// other voters have reported that they have no data either. Then a host needs no special first start.
     pub fn set_founds_when_all_are_new(&mut self, founds: bool) {
         self.founding.founders = Founders::all_voters_if(founds);
+        self.chosen_founders = Some(self.founding.founders);
     }
 
     /// Sets whether this server, while it leads, refuses writes that exceed a hard quota. By default it does.

@@ -178,7 +178,8 @@ impl ServerBuilder {
     }
 
     /// Founds the ensemble with the data of a [backup](crate::backup), instead of none. Give all replicas the same backup. This
-    /// has no effect on a replica that has data, or that finds an ensemble. Otherwise it does not go with `may_found(false)`.
+    /// has no effect on a replica that has data, or that finds an ensemble. With `may_found(false)`, any other replica logs an
+    /// error, and waits for an ensemble.
     ///
     /// Clients of the old ensemble may still hold locks. So the founding waits until no replica of it has answered for
     /// [`Timing::session_max`], which is 60 seconds by default.
@@ -197,6 +198,8 @@ impl ServerBuilder {
 /// # A fixed list
 impl ServerBuilder {
     /// Sets the id of this server, and the id and address of each server. Use this in place of seeds.
+    ///
+    /// A custom [`transport`](Self::transport) gets these addresses, apart from empty ones and those that several members share.
     pub fn members(self, own: u64, members: impl IntoIterator<Item = (u64, impl Into<String>)>) -> Self {
         let members = members.into_iter().map(|(id, address)| (ServerId::new(id), address.into())).collect();
         Self { members: Some((ServerId::new(own), members)), ..self }
@@ -214,7 +217,8 @@ impl ServerBuilder {
     }
 
     /// Sets the whole configuration of the node, in place of [`members`](Self::members). The addresses are those in its ensemble.
-    /// It also decides whether the server may found one, unless you call [`may_found`](Self::may_found).
+    /// It also decides whether the server may found one, unless you call [`may_found`](Self::may_found). If that call
+    /// contradicts one of [`set_founds_when_all_are_new`](crate::peer::PeerConfig::set_founds_when_all_are_new), it may not.
     pub fn config(self, config: NodeConfig) -> Self {
         Self { config: Some(config), ..self }
     }
@@ -310,7 +314,8 @@ impl ServerBuilder {
     }
 
     /// Sets whether the server runs on a thread of its own, so that a busy host causes no election. By default it does, unless it
-    /// has the host's [`transport`](Self::transport), [`storage`](Self::storage) or [`Streams::new`]. In the simulator it never does.
+    /// has the host's [`transport`](Self::transport), [`storage`](Self::storage) or [`Streams::new`], or starts while tokio's time
+    /// is paused. In the simulator it never does.
     ///
     /// Machines and monitors run on that thread too, but the tasks that they spawn go to the host's runtime. Clients always stay
     /// on the host's runtime, so that a host that hangs loses its locks.

@@ -6,6 +6,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::pin::pin;
 use std::sync::{Arc, OnceLock, Weak};
+use std::time::Duration;
 
 use futures::FutureExt as _;
 use futures::future::{BoxFuture, OptionFuture, join};
@@ -85,12 +86,18 @@ impl ServerBuilder {
         self.without_effect()
             .for_each(|(setting, why)| tracing::warn!("`{setting}` has no effect {why}; remove it"));
         let platform = platform::current();
-        let has_thread = platform.has_threads() && self.own_thread.unwrap_or(!self.has_parts_of_host());
+        let has_thread =
+            platform.has_threads() && self.own_thread.unwrap_or_else(|| !self.needs_runtime_of_host());
         let thread = has_thread.then(QuorumThread::start).transpose().map_err(EmbedError::System)?;
         let host = Handle::try_current().ok();
         thread.iter().zip(&host).for_each(|(thread, host)| thread.end_with(host));
         let start = Start { settings: self, platform, thread: thread.clone(), host };
         run_on(thread.as_ref(), start.run().boxed()).await.ok_or(StopReason::Aborted)?
+    }
+
+    fn needs_runtime_of_host(&self) -> bool {
+        // Paused time jumps to the next timer whenever the host waits for another thread, so each of its timeouts would expire.
+        self.has_parts_of_host() || is_time_paused() && check_runtime().is_ok()
     }
 
     /// Returns whether the server uses code of the host that may need the host's runtime.
@@ -102,6 +109,20 @@ impl ServerBuilder {
 
     const fn has_own_storage(&self) -> bool {
         self.storage.is_some() || self.open_storage.is_some()
+    }
+
+    /// Returns who may bootstrap an ensemble with this whole configuration. If the host has both allowed and forbidden that, nobody may.
+    fn founders_beside(&self, config: &PeerConfig) -> Founders {
+        match (self.founders, config.chosen_founders) {
+            (Some(own), Some(chosen)) if own != chosen => {
+                tracing::warn!(
+                    "`may_found` contradicts `set_founds_when_all_are_new` of the `config`, so this server bootstraps no \
+                     ensemble; remove one of the two calls"
+                );
+                Founders::Nobody
+            }
+            (own, _) => own.unwrap_or(config.founding.founders),
+        }
     }
 
     /// Returns the settings that have no effect, each with the reason. Earlier releases accepted them, so they are not refused.
@@ -289,7 +310,10 @@ impl Start {
     fn fixed_config(&self) -> Result<Option<(NodeConfig, Addresses)>, StartError> {
         let settings = &self.settings;
         if let Some(config) = &settings.config {
-            return Ok(Some((self.configure(config.clone())?, config.peer.all_addresses())));
+            let addresses = config.peer.all_addresses();
+            let mut config = config.clone();
+            config.peer.founding.founders = settings.founders_beside(&config.peer);
+            return Ok(Some((self.configure(config)?, addresses)));
         }
         let Some((server, peers)) = &settings.members else { return Ok(None) };
         if let Some(unknown) = settings.observers.iter().find(|observer| !peers.contains_key(observer)) {
@@ -297,8 +321,12 @@ impl Start {
         }
         let ensemble = Ensemble::majority(peers.keys().copied()).with_observers(settings.observers.clone());
         let mut peer = self.peer_config(settings.cluster.unwrap_or(ClusterId::new(1)), *server, ensemble)?;
-        peer.set_founds_when_all_are_new(true);
-        peer.add_addresses(peers.clone());
+        peer.founding.founders = settings.founders.unwrap_or(Founders::AllVoters);
+        peer.add_addresses(if settings.transport.is_some() {
+            without_placeholders(peers)
+        } else {
+            peers.clone()
+        });
         Ok(Some((self.configure(peer.into())?, peers.clone())))
     }
 
@@ -325,10 +353,7 @@ impl Start {
         self.settings.direct_reads.into_iter().for_each(|allowed| config.peer.set_direct_reads(allowed));
         config.peer.machines.keeps_second_copies |= self.settings.machines.keeps_second_copies;
         config.peer.machines.is_simulated = !self.platform.has_threads();
-        let founding = &mut config.peer.founding;
-        founding.founders =
-            self.settings.founders.filter(|_| !config.peer.list_is_only_initial).unwrap_or(founding.founders);
-        founding.waits_for_sync |= self.settings.waits_for_sync;
+        config.peer.founding.waits_for_sync |= self.settings.waits_for_sync;
         config.validate()?;
         Ok(config)
     }
@@ -456,6 +481,30 @@ impl Start {
         let open = if self.platform.has_threads() { FileStorage::open_on } else { FileStorage::open_inline };
         Ok(Arc::new(open(files, options)?))
     }
+}
+
+/// Returns whether tokio's clock stands still while the real one advances. Tokio has no call for that.
+#[expect(clippy::disallowed_methods, reason = "only the real clock shows that another one is paused")]
+fn is_time_paused() -> bool {
+    let before = tokio::time::Instant::now();
+    let real = std::time::Instant::now();
+    std::thread::sleep(Duration::from_micros(1));
+    !real.elapsed().is_zero() && before.elapsed().is_zero()
+}
+
+/// Returns the addresses that only one member has. The others are placeholders, which must not replace those of a custom transport.
+fn without_placeholders(members: &Addresses) -> Addresses {
+    let mut real = members.clone();
+    real.retain(|_, address| {
+        address.is_empty() || members.values().filter(|other| *other == address).count() == 1
+    });
+    if real.len() < members.len() {
+        tracing::warn!(
+            "several `members` have the same address, so the `transport` does not get it; give each member its own address, or \
+             an empty one"
+        );
+    }
+    real
 }
 
 /// Starts the links of a server. They accept the listed servers at once, although the node has not begun to run.

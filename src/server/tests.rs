@@ -102,7 +102,9 @@ async fn switches_of_the_builder_apply_beside_a_whole_configuration() {
     };
     assert_eq!(switches(|builder| builder).await, (Founders::AllVoters, true, false));
     let all = |builder: ServerBuilder| builder.may_found(false).direct_reads(false).second_copies();
+    let log = CapturedLog::start();
     assert_eq!(switches(all).await, (Founders::Nobody, false, true));
+    assert_eq!(log.warnings("`may_found` contradicts `set_founds_when_all_are_new`"), 1);
 }
 
 #[tokio::test]

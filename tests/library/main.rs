@@ -10,5 +10,6 @@
 mod ensemble;
 mod kill_nine;
 mod machines;
+mod paused_time;
 mod saved_parts;
 mod steps;

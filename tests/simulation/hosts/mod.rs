@@ -11,6 +11,7 @@ mod replicas;
 mod secrets;
 mod service;
 mod service_faults;
+mod settings;
 mod support;
 mod surroundings;
 mod tokio_code;
