@@ -4,6 +4,7 @@
 mod directories;
 mod fixed_lists;
 mod listing;
+mod moved;
 mod place;
 mod replicas;
 mod unfinished;

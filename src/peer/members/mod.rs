@@ -54,6 +54,8 @@ pub(crate) const REPLICAS: &str = "/zookeeper/replicas";
 pub(super) struct Members {
     /// The content of `/zookeeper/config`, or `None` if it is empty or from another ensemble.
     pub(super) current: Option<Arc<Configuration>>,
+    /// Whether `current` has [marks](Configuration::mark_early_moves) that the node lacks.
+    pub(super) has_unstored_marks: bool,
     /// The new members, while a membership change is in progress.
     pub(super) next: Option<Arc<Ensemble>>,
     pub(super) notes: Notes,
@@ -124,8 +126,12 @@ impl Members {
         let text = |path| tree.data(path).and_then(|data| String::from_utf8(data.to_vec()).ok());
         let stat = tree.lookup(CONFIG).map(|(stat, _)| stat);
         let next = text(NEXT).and_then(|text| Ensemble::from_stored(&text).ok());
-        let stored =
+        let mut stored =
             text(CONFIG).zip(stat).and_then(|(text, stat)| Configuration::parse(&text, stat.version));
+        self.has_unstored_marks = match (&mut stored, stat) {
+            (Some(stored), Some(stat)) => stored.mark_early_moves(config, &stat),
+            _ => false,
+        };
         self.least_epoch = stored.as_ref().map_or(Epoch::ZERO, Configuration::least_epoch);
         let stored = stored
             .filter(|stored| !stored.is_restored(membership.ensemble, zab.accepted_epoch()))
