@@ -274,6 +274,7 @@ impl Peer {
             return;
         }
         self.core.protocol.handle_timeout(now.time);
+        self.core.try_addresses();
         if let Some(leader) = &mut self.leader {
             leader.expire_sessions(&mut self.core, || self.clients.take_active());
         }

@@ -8,42 +8,42 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use quorate::Server;
+use tokio::time::timeout;
 
 use super::place::{Place, await_logs, fixtures};
 
-/// Starts a server. The fourth is a guest.
-async fn start(place: &Place, id: u64) -> Server {
-    let members = (1..=id.max(3)).map(|id| (id, place.address(id)));
-    place.builder(if id == 3 { 9 } else { id }).members(id, members).start().await.unwrap()
-}
-
-async fn assert_serve(place: &Place, ids: &[u64]) {
-    let servers = join_all(ids.iter().map(|id| start(place, *id))).await;
-    let served = tokio::time::timeout(Duration::from_secs(60), await_logs(&servers)).await;
-    assert!(served.is_ok(), "one of {ids:?} does not serve");
-    for server in &servers {
-        server.client().unwrap().get("/before").await.unwrap();
-    }
-    join_all(servers.into_iter().map(Server::stop)).await;
-}
-
-async fn assert_stays_moved(name: &str) {
+/// Starts the servers with these ids. Server 3 listens at the address `actual`, and all `members` have it at `listed`.
+async fn assert_serve(name: &str, ids: &[u64], listed: u64, actual: u64) {
     for fixture in fixtures(name) {
         let place = Place::new(name, "192.0.2").with(&fixture);
-        fs::rename(place.dir.join("3"), place.dir.join("9")).unwrap();
-        assert_serve(&place, &[1, 3]).await;
-        // The note of a guest hides which release has stored the list.
-        assert_serve(&place, &[1, 2, 4]).await;
-        assert_serve(&place, &[2, 3]).await;
+        fs::rename(place.dir.join("3"), place.dir.join(actual.to_string())).unwrap();
+        let start = async |&id: &u64| {
+            let members = (1..).zip([1, 2, listed].map(|number| place.address(number)));
+            place.builder(if id == 3 { actual } else { id }).members(id, members).start().await.unwrap()
+        };
+        let servers = join_all(ids.iter().map(start)).await;
+        for server in &servers {
+            let served =
+                timeout(Duration::from_secs(120), server.node().until(|status| status.serving)).await;
+            assert!(matches!(served, Ok(Ok(_))), "server {} does not serve", server.node().server());
+            server.client().unwrap().get("/before").await.unwrap();
+        }
+        await_logs(&servers).await;
+        join_all(servers.into_iter().map(Server::stop)).await;
     }
 }
 
 #[tokio::test]
-async fn server_keeps_the_address_that_a_command_gave_it() {
-    assert_stays_moved("moved").await;
+async fn server_is_found_at_the_address_that_a_command_gave_it() {
+    assert_serve("moved", &[1, 3], 3, 9).await;
 }
 
 #[tokio::test]
-async fn server_keeps_that_address_after_a_release_has_ignored_it() {
-    assert_stays_moved("moved-reopened").await;
+async fn server_is_found_there_after_a_release_has_ignored_that_address() {
+    assert_serve("moved-reopened", &[1, 2, 3], 3, 9).await;
+}
+
+#[tokio::test]
+async fn server_moves_again_by_an_edit_of_members() {
+    assert_serve("moved-reopened", &[2, 3], 7, 7).await;
 }

@@ -35,6 +35,13 @@ pub(crate) use message::is_about_health;
 pub(super) use state::Health;
 
 impl Protocol {
+    /// Returns whether messages pass to a member and back. A member of 0.1.3 sends no reports, so only ZAB shows that.
+    pub(crate) fn has_answers_of(&self, member: ServerId, now: Time) -> bool {
+        self.health.contacts.get(&member).is_some_and(|contact| contact.answers(now))
+            || self.zab.learners().any(|learner| learner.server == member && learner.synced)
+            || self.zab.leader() == Some(member) && self.zab.is_synced()
+    }
+
     /// Handles a message that [is about health](is_about_health).
     pub(crate) fn handle_health(&mut self, now: Now, from: ServerId, message: &ZabMessage) {
         match HealthMessage::inside(message).filter(|_| self.is_member(from) && from != self.server) {

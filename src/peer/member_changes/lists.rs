@@ -38,12 +38,6 @@ impl MemberChanges {
         if !self.has_new_lists || !self.is_idle(leader, core) {
             return false;
         }
-        // This comes before any notes, after which no server could derive the marks.
-        if core.members.has_unstored_marks
-            && let Some(current) = core.members.current.clone()
-        {
-            return self.begin(leader, core, &current.members, true).is_ok();
-        }
         self.has_new_lists = false;
         let members = &core.members;
         self.lists.retain(|server, _| {

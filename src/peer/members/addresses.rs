@@ -4,7 +4,8 @@
 //!
 //! 1. The one that it has reported itself, if it is a replica with seeds.
 //! 2. The one that a client's change of the members has put in the place of another.
-//! 3. The one that this server was given: beside its list, or in it.
+//! 3. The one that this server was given: beside its list, or in it. If the member does not answer there, the stored one may
+//!    get a [trial](super::trials).
 //! 4. The one that the ensemble has stored: in its list, or for a server that this one does not list, in its notes.
 //! 5. The one that it had before. So a list that lacks an address closes no link.
 
@@ -15,6 +16,7 @@ use crate::types::ServerId;
 use super::super::PeerConfig;
 use super::Members;
 use super::stored::addresses;
+use super::trials::Trials;
 
 type AddressMap = BTreeMap<ServerId, String>;
 
@@ -27,6 +29,7 @@ pub(super) struct Addresses {
     reported: AddressMap,
     /// The servers to which rule 2 applies.
     pub(super) commanded: BTreeSet<ServerId>,
+    pub(super) trials: Trials,
     /// What the transport has heard last.
     passed_on: AddressMap,
     /// Whether the fields above may differ from `passed_on`.
@@ -92,8 +95,13 @@ impl Members {
 
     /// Looks up the addresses of the known servers again.
     pub(super) fn update_addresses(&mut self, config: &PeerConfig) {
+        if let Some(current) = &self.current {
+            self.addresses.trials.update(config, &current.members);
+        }
+        let Addresses { commanded, trials, .. } = &self.addresses;
         let look_up = |(server, _)| {
-            let given = config.addresses.get(&server).filter(|_| !self.addresses.commanded.contains(&server));
+            let is_replaced = commanded.contains(&server) || trials.uses_stored_address(server);
+            let given = if is_replaced { None } else { config.addresses.get(&server) };
             let line = self.known.address(server).or_else(|| config.ensemble.address(server));
             let address = given.cloned().or_else(|| Some(line?.quorum.to_string()));
             let noted =

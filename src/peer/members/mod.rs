@@ -18,6 +18,7 @@ pub(super) mod notes;
 mod refresh;
 mod request;
 pub(super) mod stored;
+mod trials;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -54,8 +55,6 @@ pub(crate) const REPLICAS: &str = "/zookeeper/replicas";
 pub(super) struct Members {
     /// The content of `/zookeeper/config`, or `None` if it is empty or from another ensemble.
     pub(super) current: Option<Arc<Configuration>>,
-    /// Whether `current` has [marks](Configuration::mark_early_moves) that the node lacks.
-    pub(super) has_unstored_marks: bool,
     /// The new members, while a membership change is in progress.
     pub(super) next: Option<Arc<Ensemble>>,
     pub(super) notes: Notes,
@@ -126,12 +125,8 @@ impl Members {
         let text = |path| tree.data(path).and_then(|data| String::from_utf8(data.to_vec()).ok());
         let stat = tree.lookup(CONFIG).map(|(stat, _)| stat);
         let next = text(NEXT).and_then(|text| Ensemble::from_stored(&text).ok());
-        let mut stored =
+        let stored =
             text(CONFIG).zip(stat).and_then(|(text, stat)| Configuration::parse(&text, stat.version));
-        self.has_unstored_marks = match (&mut stored, stat) {
-            (Some(stored), Some(stat)) => stored.mark_early_moves(config, &stat),
-            _ => false,
-        };
         self.least_epoch = stored.as_ref().map_or(Epoch::ZERO, Configuration::least_epoch);
         let stored = stored
             .filter(|stored| !stored.is_restored(membership.ensemble, zab.accepted_epoch()))

@@ -88,6 +88,17 @@ impl Core {
         self.send_addresses();
     }
 
+    /// Turns to the other address of each member that has not answered during its [trial](super::trials). The trials need no
+    /// deadline, because the checks of health wake a server at least once a second.
+    pub(in crate::peer) fn try_addresses(&mut self) {
+        let now = self.now.time;
+        let answers = |server| self.protocol.has_answers_of(server, now);
+        if self.members.addresses.trials.advance(now, self.config.timing.sync_timeout(), answers) {
+            self.members.update_addresses(&self.config);
+            self.send_addresses();
+        }
+    }
+
     /// Lets go of the servers that are no longer members. Their links are closed last, so that they can be notified.
     pub(in crate::peer) fn forget_removed(&mut self) {
         let Members { leaving, known, .. } = &mut self.members;

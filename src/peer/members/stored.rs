@@ -6,9 +6,8 @@ use std::sync::Arc;
 
 use twox_hash::XxHash3_64;
 
-use crate::types::{EnsembleId, Epoch, ServerId, Stat, Zxid};
+use crate::types::{EnsembleId, Epoch, ServerId, Zxid};
 
-use super::super::PeerConfig;
 use super::Ensemble;
 
 /// The comment in `/zookeeper/config` that precedes the hashes of the servers' configured lists.
@@ -61,32 +60,6 @@ impl Configuration {
                 .find_map(|word| u64::from_str_radix(word, 16).ok())
                 .map(EnsembleId::new),
         })
-    }
-
-    /// Marks the addresses by which a client of 0.1.3 has replaced those that `config` has beside its list. Returns whether there
-    /// are any. `stat` is that of the node.
-    ///
-    /// A leader of 0.1.3 did not know the addresses beside a list, so it stored their replacements as overridable. Later releases
-    /// store the same text for a server that has not moved, and then an address beside the list is the newer one. But they have
-    /// created the notes before. So only a node that never had a child is certainly from 0.1.3.
-    pub(super) fn mark_early_moves(&mut self, config: &PeerConfig, stat: &Stat) -> bool {
-        // A single server has no notes.
-        let is_early = stat.cversion == 0 && self.lists.len() > 1;
-        let own = hash_of(&config.ensemble);
-        if !is_early || config.ensemble.has_addresses() || !self.lists.values().any(|list| *list == own) {
-            return false;
-        }
-        let stored = addresses(&self.members);
-        let agrees = |server| Some(config.addresses.get(&server)? == stored.get(&server)?);
-        let is_moved = |server| self.members.is_overridable(server) && agrees(server) == Some(false);
-        // If all addresses differ, this may be a copy of the directories. It must not call the original servers.
-        if !stored.keys().any(|server| agrees(*server) == Some(true)) || !stored.keys().copied().any(is_moved)
-        {
-            return false;
-        }
-        let stays_overridable = |server| self.members.is_overridable(server) && !is_moved(server);
-        self.members = Arc::new((*self.members).clone().with_overridable(stays_overridable));
-        true
     }
 
     /// Returns whether this list came with restored data. It then lists the old ensemble, whose servers may still run at those
