@@ -199,7 +199,7 @@ impl ServerBuilder {
 impl ServerBuilder {
     /// Sets the id of this server, and the id and address of each server. Use this in place of seeds.
     ///
-    /// A custom [`transport`](Self::transport) gets these addresses, apart from empty ones and those that several members share.
+    /// A custom [`transport`](Self::transport) gets these addresses, unless they are empty or all the same.
     pub fn members(self, own: u64, members: impl IntoIterator<Item = (u64, impl Into<String>)>) -> Self {
         let members = members.into_iter().map(|(id, address)| (ServerId::new(id), address.into())).collect();
         Self { members: Some((ServerId::new(own), members)), ..self }

@@ -322,11 +322,14 @@ impl Start {
         let ensemble = Ensemble::majority(peers.keys().copied()).with_observers(settings.observers.clone());
         let mut peer = self.peer_config(settings.cluster.unwrap_or(ClusterId::new(1)), *server, ensemble)?;
         peer.founding.founders = settings.founders.unwrap_or(Founders::AllVoters);
-        peer.add_addresses(if settings.transport.is_some() {
-            without_placeholders(peers)
+        if settings.transport.is_some() && has_placeholders(peers) {
+            tracing::warn!(
+                "all `members` have the same address, so the `transport` does not get it; if it is a placeholder, make it \
+                 empty, and otherwise return it from `Transport::peers`"
+            );
         } else {
-            peers.clone()
-        });
+            peer.add_addresses(peers.clone());
+        }
         Ok(Some((self.configure(peer.into())?, peers.clone())))
     }
 
@@ -492,19 +495,11 @@ fn is_time_paused() -> bool {
     !real.elapsed().is_zero() && before.elapsed().is_zero()
 }
 
-/// Returns the addresses that only one member has. The others are placeholders, which must not replace those of a custom transport.
-fn without_placeholders(members: &Addresses) -> Addresses {
-    let mut real = members.clone();
-    real.retain(|_, address| {
-        address.is_empty() || members.values().filter(|other| *other == address).count() == 1
-    });
-    if real.len() < members.len() {
-        tracing::warn!(
-            "several `members` have the same address, so the `transport` does not get it; give each member its own address, or \
-             an empty one"
-        );
-    }
-    real
+/// Returns whether all members share one address. That is a placeholder, which must not replace the addresses of a custom transport.
+fn has_placeholders(members: &Addresses) -> bool {
+    let mut addresses = members.values();
+    let Some(first) = addresses.next() else { return false };
+    members.len() > 1 && !first.is_empty() && addresses.all(|address| address == first)
 }
 
 /// Starts the links of a server. They accept the listed servers at once, although the node has not begun to run.
