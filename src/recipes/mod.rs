@@ -84,5 +84,7 @@ pub use sessions::across_sessions;
 #[cfg(feature = "tokio-no-provider")]
 pub(crate) use sessions::{ENDING_PATIENCE, give_up, until_result};
 pub use several::{MultiGuard, MultiLock};
+#[cfg(feature = "tokio-no-provider")]
+pub(crate) use shards::OtherMembers;
 pub use shards::{Route, Router, Shard, Shards, balance};
 pub use value::{Counter, SharedValue};

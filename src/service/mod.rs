@@ -92,7 +92,7 @@ impl<T> ServiceHandle<T> {
     ///
     /// After its readiness has ended, it keeps serving for `pause`. Choose the time that your load balancer needs to notice; by
     /// default there is no pause. Then it waits up to `limit` for the handlers that still run. In the second half of that time, it
-    /// admits no new ones. By default the limit is five seconds, and a wait for the requests of its shards uses up the first half.
+    /// admits no new ones. By default the limit is five seconds, or only the second half if a shard has waited in vain for its requests.
     #[must_use]
     pub fn with_drain(self, pause: Duration, limit: Duration) -> Self {
         self.0.write().drain = Drain { pause, limit: Some(limit) };

@@ -24,28 +24,19 @@ const LINGER: Duration = Duration::from_secs(1);
 
 type Task = AbortOnDropHandle<Result<(), BoxError>>;
 
-/// How a task ends at the shutdown.
-enum Kind {
-    /// A member of shards ends by itself. Its work has this grace.
-    Member(Duration),
-    /// Any other task is aborted.
-    Other,
-}
-
 /// One session of a [service](super::ServiceHandle), as its set-up gets it.
 #[derive(Clone, Debug)]
 pub struct SessionScope {
     client: Client,
     phases: Phases,
-    tasks: mpsc::UnboundedSender<(Task, Kind)>,
+    /// Each with whether it ends by itself at the shutdown.
+    tasks: mpsc::UnboundedSender<(Task, bool)>,
 }
 
 /// The tasks of a session. Dropping this aborts them.
 pub(super) struct Tasks {
     pub(super) phases: Phases,
-    /// The longest grace of the members.
-    pub(super) grace: Duration,
-    new: mpsc::UnboundedReceiver<(Task, Kind)>,
+    new: mpsc::UnboundedReceiver<(Task, bool)>,
     members: FuturesUnordered<Task>,
     others: FuturesUnordered<Task>,
 }
@@ -55,10 +46,7 @@ impl SessionScope {
         let (tasks, new) = mpsc::unbounded();
         let (members, others) = Default::default();
         let phases = Phases::default();
-        (
-            Self { client, phases: phases.clone(), tasks },
-            Tasks { phases, grace: Duration::ZERO, new, members, others },
-        )
+        (Self { client, phases: phases.clone(), tasks }, Tasks { phases, new, members, others })
     }
 
     /// Returns the client of this session.
@@ -70,7 +58,7 @@ impl SessionScope {
     /// Runs `task` until the session ends. If it returns an error or panics while the session lives, the service ends with that
     /// error. For a job that only one replica runs, use [`lead`](Self::lead).
     pub fn spawn(&self, task: impl Future<Output = Result<(), BoxError>> + Send + 'static) {
-        self.add(task.boxed(), Kind::Other);
+        self.add(task.boxed(), false);
     }
 
     /// Runs a singleton job: `job` runs on the one replica that has the `leadership`, and is dropped when that is lost.
@@ -91,6 +79,7 @@ impl SessionScope {
     ///
     /// The process gets shards once the set-up has returned. If that takes more than two seconds, it gets them meanwhile, so a
     /// set-up may wait for its own shards. While another replica is ready, it keeps them only for trials of 4, 8, 16 … seconds.
+    /// Beside replicas that are all unready, the trials are 16 times as long.
     ///
     /// # Errors
     ///
@@ -105,7 +94,7 @@ impl SessionScope {
     }
 
     fn add_job(&self, leadership: Leadership, job: Work<Term>) {
-        self.add(work::lead(self.client.clone(), leadership, job).boxed(), Kind::Other);
+        self.add(work::lead(self.client.clone(), leadership, job).boxed(), false);
     }
 
     fn join_shards(
@@ -116,15 +105,14 @@ impl SessionScope {
     ) -> BoxFuture<'_, Result<Router, RecipeError>> {
         Box::pin(async move {
             let router = shards.router().await?;
-            let kind = Kind::Member(shards.grace);
-            self.add(work::serve(shards, address, work, self.phases.clone()).boxed(), kind);
+            self.add(work::serve(shards, address, work, self.phases.clone()).boxed(), true);
             Ok(router)
         })
     }
 
-    fn add(&self, task: BoxFuture<'static, Result<(), BoxError>>, kind: Kind) {
+    fn add(&self, task: BoxFuture<'static, Result<(), BoxError>>, is_member: bool) {
         // If the session has ended, this drops the task.
-        drop(self.tasks.unbounded_send((AbortOnDropHandle::new(tokio::spawn(task)), kind)));
+        drop(self.tasks.unbounded_send((AbortOnDropHandle::new(tokio::spawn(task)), is_member)));
     }
 }
 
@@ -174,13 +162,7 @@ impl Tasks {
         drop(timeout(LINGER, join_all(self.others)).await);
     }
 
-    fn push(&mut self, (task, kind): (Task, Kind)) {
-        match kind {
-            Kind::Member(grace) => {
-                self.grace = self.grace.max(grace);
-                self.members.push(task);
-            }
-            Kind::Other => self.others.push(task),
-        }
+    fn push(&mut self, (task, is_member): (Task, bool)) {
+        if is_member { &self.members } else { &self.others }.push(task);
     }
 }

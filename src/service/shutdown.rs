@@ -39,14 +39,11 @@ impl Drain {
         Box::pin(async move {
             let pause = if tasks.phases.is_set_up.is_cancelled() { self.pause } else { Duration::ZERO };
             sleep(pause).await;
-            let began = Instant::now();
             tasks.hand_over().await;
             let limit = self.limit.unwrap_or(DEFAULT_LIMIT);
-            // The hand-over has waited for requests too. But a request that was just admitted still gets half of the limit.
-            let spent = match self.limit {
-                None => began.elapsed().saturating_sub(tasks.grace).min(limit / 2),
-                Some(_) => Duration::ZERO,
-            };
+            // A forced move has already waited for requests. But one that was just admitted still gets half of the limit.
+            let is_shortened = self.limit.is_none() && tasks.phases.has_forced_a_move.is_cancelled();
+            let spent = if is_shortened { limit / 2 } else { Duration::ZERO };
             sleep(pause.min(ROUTER_LAG)).await;
             let handlers = async {
                 // Requests on connections that are kept alive may overlap for ever. A refusal is better for those than a cut.

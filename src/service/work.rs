@@ -13,13 +13,16 @@ use tokio_util::sync::CancellationToken;
 use super::BoxError;
 use crate::client::{Client, ShardEvent};
 use crate::machine::panic_message;
-use crate::recipes::{BackOff, Leadership, Shard, Shards, Term};
+use crate::recipes::{BackOff, Leadership, OtherMembers, Shard, Shards, Term};
 
 /// How long a set-up may take before its replica gets shards for a trial.
 const SET_UP_TIME: Duration = Duration::from_secs(2);
 
 /// The first trial, and the pause after it. The trials double and the pauses triple, so a set-up that hangs harms less and less.
 const FIRST_TRIAL: (Duration, Duration) = (Duration::from_secs(4), Duration::from_secs(16));
+
+/// After this many trials in a row, even unready replicas get the shards. They may be unready only because they wait for one.
+const TRIALS_BESIDE_UNREADY: u64 = 16;
 
 /// Code of the host, for a shard or a term.
 pub(super) type Work<T> = Arc<dyn Fn(T) -> BoxFuture<'static, Result<(), BoxError>> + Send + Sync>;
@@ -29,6 +32,8 @@ pub(super) type Work<T> = Arc<dyn Fn(T) -> BoxFuture<'static, Result<(), BoxErro
 pub(super) struct Phases {
     pub(super) is_set_up: CancellationToken,
     pub(super) hands_over: CancellationToken,
+    /// Cancelled if the hand-over has waited in vain for a request.
+    pub(super) has_forced_a_move: CancellationToken,
 }
 
 /// Runs `job` whenever this client leads. After a failure it pauses, and then lets the next candidate try.
@@ -59,18 +64,25 @@ pub(super) async fn serve(
     work: Work<Shard>,
     phases: Phases,
 ) -> Result<(), BoxError> {
-    let Phases { is_set_up, hands_over } = &phases;
+    let Phases { is_set_up, hands_over, has_forced_a_move } = &phases;
     hands_over.run_until_cancelled(timeout(SET_UP_TIME, is_set_up.cancelled())).await;
-    let unready = async {
+    let mut forced_before = 0;
+    let follow_phases = async {
         // If this fails, the others only take this replica for a ready one.
-        is_set_up.run_until_cancelled(shards.stay_unready(&address)).await;
+        is_set_up.run_until_cancelled(shards.stay_unready()).await;
+        hands_over.cancelled().await;
+        forced_before = shards.forced_moves();
         pending().await
     };
     tokio::select! {
         biased;
-        never = unready => never,
-        ended = serve_in_trials(&shards, &address, work, &phases) => ended,
+        never = follow_phases => never,
+        ended = serve_in_trials(&shards, &address, work, &phases) => ended?,
     }
+    if shards.forced_moves() > forced_before {
+        has_forced_a_move.cancel();
+    }
+    Ok(())
 }
 
 /// Serves the shards, and pauses after each trial that ends before the set-up has returned.
@@ -80,7 +92,7 @@ async fn serve_in_trials(
     work: Work<Shard>,
     phases: &Phases,
 ) -> Result<(), BoxError> {
-    let Phases { is_set_up, hands_over } = phases;
+    let Phases { is_set_up, hands_over, .. } = phases;
     let (mut trial, mut pause) = FIRST_TRIAL;
     loop {
         let has_shard = CancellationToken::new();
@@ -88,7 +100,7 @@ async fn serve_in_trials(
         let trial_fails = async move {
             // The session of a killed predecessor may still have the shards.
             first_shard.cancelled().await;
-            if is_set_up.run_until_cancelled(end_of_trial(shards, address, trial)).await.is_none() {
+            if is_set_up.run_until_cancelled(end_of_trial(shards, trial)).await.is_none() {
                 pending().await
             }
         };
@@ -110,14 +122,15 @@ async fn serve_in_trials(
 
 /// Waits until another replica was ready to take the shards both before and after a `trial`. So of replicas that start together,
 /// the first to be ready does not interrupt the others.
-async fn end_of_trial(shards: &Shards, address: &str, trial: Duration) {
-    let mut had_taker = false;
-    loop {
-        let has_taker = shards.has_other_ready_member(address).await.unwrap_or(true);
-        if had_taker && has_taker {
-            return;
+async fn end_of_trial(shards: &Shards, trial: Duration) {
+    let mut before = OtherMembers::Absent;
+    for trials in 0.. {
+        let others = shards.other_members().await.unwrap_or(OtherMembers::Ready);
+        match before.min(others) {
+            OtherMembers::Ready => return,
+            OtherMembers::Unready if trials >= TRIALS_BESIDE_UNREADY => return,
+            OtherMembers::Unready | OtherMembers::Absent => before = others,
         }
-        had_taker = has_taker;
         sleep(trial).await;
     }
 }

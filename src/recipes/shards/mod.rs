@@ -4,7 +4,7 @@
 //! |---|---|---|
 //! | `count` | the number of shards | the first user |
 //! | `members/…` | the address of a member; ephemeral | each member |
-//! | `unready/…` | the address of a member whose service is still being set up; ephemeral | that member |
+//! | `unready/…` | nothing; ephemeral | a member whose service is still being set up |
 //! | `planner/…` | the candidates of a [`Leadership`](super::Leadership) | each member |
 //! | `target` | which member should own each shard | the planner |
 //! | `owners/NUMBER` | the address of a shard's owner; ephemeral | that owner |
@@ -41,6 +41,8 @@ use crate::client::{Client, ShardEvent};
 use crate::types::{ErrorCode, PathError, SessionId, ZnodePath};
 
 pub use owner::Shard;
+#[cfg(feature = "tokio-no-provider")]
+pub(crate) use readiness::OtherMembers;
 pub use router::{Route, Router};
 pub use strategy::balance;
 
@@ -75,7 +77,7 @@ pub struct Shards {
     client: Client,
     path: ZnodePath,
     count: u32,
-    pub(crate) grace: Duration,
+    grace: Duration,
     strategy: Arc<Strategy>,
     /// Whether a shard that moves waits for its work, which observes the grace itself.
     awaits_work: bool,
@@ -87,6 +89,8 @@ pub struct Shards {
 struct Local {
     addresses: BTreeSet<String>,
     owned: BTreeMap<u32, Shard>,
+    /// How many shards have moved although a request still had them.
+    forced_moves: u64,
 }
 
 impl Shards {

@@ -1,40 +1,55 @@
-//! Which members can answer requests. A member counts as ready unless it has a node in `unready`. Members of 0.1.4 have none.
+//! Which members can answer requests. A member counts as ready unless its session has a node in `unready`.
+//! Members of 0.1.4 have none.
 
 use std::collections::BTreeSet;
 use std::future::{IntoFuture as _, pending};
 
-use bytes::Bytes;
 use futures::future::join_all;
 
 use super::super::RecipeError;
 use super::super::place::{MEMBER, Place, if_exists, names, retry_until_capacity};
 use super::Shards;
+use crate::types::SessionId;
+
+/// The best state among the members of other sessions.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum OtherMembers {
+    Absent,
+    Unready,
+    Ready,
+}
 
 impl Shards {
-    /// Marks the member at `address` as unready, until the future is dropped. Returns only with an error.
-    pub(crate) async fn stay_unready(&self, address: &str) -> Result<(), RecipeError> {
+    /// Marks this session's member as unready, until the future is dropped. Returns only with an error.
+    pub(crate) async fn stay_unready(&self) -> Result<(), RecipeError> {
         let parent = self.node("unready")?;
         let _mark =
-            retry_until_capacity(&self.client, || Place::join(&self.client, &parent, MEMBER, address))
-                .await?;
+            retry_until_capacity(&self.client, || Place::join(&self.client, &parent, MEMBER, "")).await?;
         pending().await
     }
 
-    /// Returns whether a member with another address than `own` is ready.
-    pub(crate) async fn has_other_ready_member(&self, own: &str) -> Result<bool, RecipeError> {
-        let members = self.addresses_in("members").await?;
-        let unready = self.addresses_in("unready").await?;
-        Ok(members.difference(&unready).any(|address| address != own))
+    pub(crate) async fn other_members(&self) -> Result<OtherMembers, RecipeError> {
+        let own = self.client.session().map(|(session, _)| session);
+        let members = self.sessions_in("members").await?;
+        let unready = self.sessions_in("unready").await?;
+        let state =
+            |session| if unready.contains(session) { OtherMembers::Unready } else { OtherMembers::Ready };
+        Ok(members
+            .iter()
+            .filter(|session| Some(**session) != own)
+            .map(state)
+            .max()
+            .unwrap_or(OtherMembers::Absent))
     }
 
-    async fn addresses_in(&self, name: &str) -> Result<BTreeSet<Bytes>, RecipeError> {
+    async fn sessions_in(&self, name: &str) -> Result<BTreeSet<SessionId>, RecipeError> {
         let parent = self.node(name)?;
         let names = names(&self.client, &parent).await?;
-        let mut addresses = BTreeSet::new();
+        let mut sessions = BTreeSet::new();
         for node in join_all(names.iter().map(|name| self.client.get(parent.child(name)).into_future())).await
         {
-            addresses.extend(if_exists(node)?.map(|node| node.bytes()));
+            sessions.extend(if_exists(node)?.map(|node| node.stat.ephemeral_owner));
         }
-        Ok(addresses)
+        Ok(sessions)
     }
 }

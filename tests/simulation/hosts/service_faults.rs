@@ -1,5 +1,6 @@
 //! A service whose host fails, hangs, is busy or runs out of disk. None of that may end the quorum.
 
+use std::collections::BTreeSet;
 use std::future::pending;
 use std::ops::Range;
 use std::panic::resume_unwind;
@@ -9,11 +10,11 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use quorate::hooks::{ShardEvent, shard_events};
 use quorate::peer::EnsembleProblem;
-use quorate::recipes::{Config, Leadership, Route, Router, Shards};
+use quorate::recipes::{Config, Leadership, Route, Router, Shard, Shards};
 use quorate::service::{BoxError, ServiceHandle, SessionScope};
 use quorate::{Client, ErrorCode, Server};
 use quorate_sim::{Host, World, WorldConfig, check_with};
-use tokio::sync::Notify;
+use tokio::sync::{Notify, watch};
 
 use super::support::{check, seconds};
 
@@ -27,6 +28,8 @@ enum Release {
     SetUpPanics,
     /// Its set-up needs a shard for six seconds at a stretch.
     SetUpWarmsAShard,
+    /// Its set-up waits until it has owned each shard.
+    SetUpVisitsAllShards,
 }
 
 struct App {
@@ -43,7 +46,9 @@ async fn set_up(session: SessionScope, address: &str, release: Release) -> Resul
     });
     let warm = Arc::new(Notify::new());
     let warms = Arc::clone(&warm);
-    let work = move |_| {
+    let (visits, mut visited) = watch::channel(BTreeSet::new());
+    let work = move |shard: Shard| {
+        visits.send_if_modified(|visited| visited.insert(shard.number()));
         let warms = Arc::clone(&warms);
         async move {
             tokio::time::sleep(seconds(6)).await;
@@ -56,6 +61,7 @@ async fn set_up(session: SessionScope, address: &str, release: Release) -> Resul
         Release::SetUpHangs => pending().await,
         Release::SetUpPanics => resume_unwind(Box::new("in the set-up")),
         Release::SetUpWarmsAShard => warm.notified().await,
+        Release::SetUpVisitsAllShards => drop(visited.wait_for(|visited| visited.len() == 6).await?),
         Release::Good | Release::JobPanics => {}
     }
     Ok(router)
@@ -150,6 +156,17 @@ fn set_up_may_wait_for_its_own_shard_beside_ready_replicas() {
         let late = App::start(&world, 3, Release::SetUpWarmsAShard);
         world.sleep(seconds(32)).await;
         assert!(late.service.current().is_ok());
+    });
+}
+
+#[test]
+fn set_ups_that_hang_give_their_shards_to_one_that_waits_for_them() {
+    check(0..1, async |world: World| {
+        start(&world, 0..3, Release::SetUpHangs).await;
+        world.sleep(seconds(5)).await;
+        let standby = App::start(&world, 3, Release::SetUpVisitsAllShards);
+        world.sleep(seconds(65)).await;
+        assert!(standby.service.current().is_ok());
     });
 }
 
