@@ -14,31 +14,28 @@ source scripts/releases.sh
 excused=(
 )
 
-tree=$PWD/target/last-release/tree
-sources=(src crates/{admin,sim,zookeeper}/src server/src)
+programs=(tests/{library,simulation} benches/trio crates/admin/tests server/tests examples docs README.md PACKAGE.md)
+tree=target/last-release
 
-rm -rf "$tree"
-mkdir -p "$tree"
-git archive "$last_release" | tar -x -m -C "$tree"
+# Today's files keep their times, so cargo reuses the libraries that the tests have built.
+rm -rf $tree
+mkdir -p $tree/target
+git ls-files -z --cached --others --exclude-standard | tar -c --null -T - | tar -x -C $tree
+[ ! -d target/debug ] || tar -c --format pax --exclude incremental target/debug | tar -x -C $tree
+git archive "$last_release" "${programs[@]}" | tar -x -m --exclude Cargo.toml -C $tree
+# The tests of 0.1.4 look for their fixtures from the folder tests/.
+ln -s tests/library $tree
+ln -s ../{directories,releases} $tree/tests/simulation
 
-# The examples in the API docs would vanish with the release's sources, so they join those of its manual.
-(cd "$tree" && grep -rlE --include='*.rs' '^ *//[/!] ```' "${sources[@]}") | while read -r file; do
-    name=${file//[\/.]/_}
-    sed -nE 's,^ *//[/!] ?,,p' "$tree/$file" | sed -n '/^```/,/^```/p' >"$tree/examples/$name.txt"
-    printf '#[cfg(doctest)]\n#[doc = include_str!("%s.txt")]\nmod %s {}\n' "$name" "$name" >>"$tree/examples/lib.rs"
+# The examples in the release's API docs join those of its manual.
+git grep -lE '^ *//[/!] ```' "$last_release" -- src 'crates/*/src/*' server/src | while read -r file; do
+    name=of_${file//[:\/.]/_}
+    git show "$file" | sed -nE 's,^ *//[/!] ?,,p' | sed -n '/^```/,/^```/p' >"$tree/examples/$name.txt"
+    printf '#[cfg(doctest)]\n#[doc = include_str!("%s.txt")]\nmod %s {}\n' "$name" "$name" >>$tree/examples/lib.rs
 done
 
-members=$(grep '^members = ' "$tree/Cargo.toml")
-for part in "${sources[@]}" "${sources[@]/%src/Cargo.toml}" Cargo.lock .cargo; do
-    rm -r "${tree:?}/$part"
-    cp -Rp "$part" "$tree/$part"
-done
-sed "/^default-members/d; s|^members = .*|$members|" Cargo.toml >"$tree/Cargo.toml"
-
-cd "$tree"
-run=(cargo long-tests --target-dir ../build --no-fail-fast)
-filters=("$@" "${excused[@]/#/--skip=}")
-status=0
-"${run[@]}" --test={library,simulation,mounted,program,'*_under_faults'} -- "${filters[@]}" || status=1
-"${run[@]}" --doc -- "${filters[@]}" || status=1
-exit $status
+cd $tree
+flags=(--locked --target-dir target --no-fail-fast -- "$@" "${excused[@]/#/--skip=}")
+cargo test --features http --test library "${flags[@]}"
+cargo long-tests --doc "${flags[@]}"
+cargo long-tests --test={simulation,mounted,program,'*_under_faults'} "${flags[@]}"
