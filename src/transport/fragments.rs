@@ -178,6 +178,7 @@ fn split(whole: &Bytes, lane: Lane, max_len: usize) -> impl Iterator<Item = Byte
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::transport::FrameQueue;
     use crate::types::SeededRng;
 
     fn random_frame(rng: &mut SeededRng) -> Bytes {
@@ -209,6 +210,16 @@ mod tests {
             arrived.dedup();
             assert_eq!(arrived, Vec::from_iter(is_complete.then_some(frame)));
             assert!(incomplete.0.len() <= PER_LANE);
+        }
+    }
+
+    #[test]
+    fn default_queue_holds_the_smallest_fragments_of_the_longest_frame() {
+        let queue = FrameQueue::default();
+        for (lane, len) in [(Lane::Urgent, MAX_URGENT_LEN), (Lane::Bulk, HEADER_LEN + MAX_BODY_LEN)] {
+            for fragment in split(&vec![0; len].into(), lane, MIN_LEN) {
+                assert!(queue.offer(ServerId::new(1), lane, fragment), "{lane:?}");
+            }
         }
     }
 

@@ -14,7 +14,7 @@ use crate::types::{ClusterId, Lane, ServerId};
 /// An in-memory network for servers in one process: for tests, examples, and services that run a single-server ensemble.
 ///
 /// Frames arrive at once, in order within each lane, and never twice. A receiver queues up to 1,024 urgent frames
-/// (4 MiB) and 65,536 bulk frames (64 MiB) of each sender; further frames are dropped. Clones share the same network.
+/// (4 MiB) and 100,000 bulk frames (64 MiB) of each sender; further frames are dropped. Clones share the same network.
 #[derive(Clone)]
 pub struct Hub {
     shared: Arc<HubShared>,

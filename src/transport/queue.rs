@@ -7,9 +7,9 @@ use parking_lot::Mutex;
 
 use crate::types::{Lane, ServerId};
 
-/// The default limits.
+/// The default limits. Each has room for all fragments of one frame, also for the smallest.
 pub(super) const URGENT: QueueLimit = QueueLimit { frames: 1024, bytes: 4 << 20 };
-pub(super) const BULK: QueueLimit = QueueLimit { frames: 65_536, bytes: 64 << 20 };
+pub(super) const BULK: QueueLimit = QueueLimit { frames: 100_000, bytes: 64 << 20 };
 
 /// The capacity of a queue for one peer and one lane. An empty queue accepts a frame of any length.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -50,7 +50,7 @@ impl QueueSize {
 /// A bounded queue of frames that follows the rules of a [`Transport`](super::Transport), on any executor.
 ///
 /// Urgent frames leave it first. Each server has its own share of each lane, so one that floods the queue cannot displace the
-/// frames of others. By default, a share has 1,024 urgent frames of together 4 MiB, and 65,536 bulk frames of together 64 MiB.
+/// frames of others. By default, a share has 1,024 urgent frames of together 4 MiB, and 100,000 bulk frames of together 64 MiB.
 /// An empty share accepts a frame of any length.
 ///
 /// Use one queue for all frames that arrive, and one for each connection on which you send.
