@@ -41,8 +41,13 @@ pub(super) const BURST_LEN: usize = 256;
 /// This many frames fill the buffers of a connection.
 const FLOOD: usize = 1 << 15;
 
-/// How many frames of a flood are sent in each tick, so that the sender's queue can pass them on.
-const PER_TICK: usize = 1 << 10;
+/// This many frames of [`LONG_LEN`] bytes exceed a limit of 256 MiB.
+const LONG_FLOOD: usize = 9 << 10;
+const LONG_LEN: usize = 32 << 10;
+
+/// How many frames and bytes of a flood are sent in each tick, so that the sender's queue can pass them on.
+const FRAMES_PER_TICK: usize = 1 << 10;
+const BYTES_PER_TICK: usize = 1 << 20;
 
 /// How many bulk frames a receiver may return while an urgent one waits.
 const MAX_AHEAD: usize = 64;
@@ -70,7 +75,10 @@ pub(super) async fn run(network: &dyn TestNetwork, tick: Duration) -> Result<Vec
     let two = suite.start(TWO).await;
     suite.introduce(&[&one, &two], THREE);
     suite.exchange(&one, &two, "after server 2 restarted").await?;
-    suite.queues_are_bounded_for_each_server(&one, &two).await?;
+    if let Some(three) = suite.queues_are_bounded_for_each_server(&one, &two).await? {
+        suite.senders_share_no_limit_in_bytes(&one, &two, &three).await?;
+        suite.stalled_receiver_does_not_delay_others(&one, &two, &three).await?;
+    }
     suite.new_member_is_reached(&one).await?;
     Ok(suite.skipped)
 }
@@ -190,12 +198,12 @@ impl Suite<'_> {
         self.exchange(one, &four, "after `set_peers` has added server 4").await
     }
 
-    /// Rule 5.
+    /// Rule 5. Returns server 3, if the network can start it.
     async fn queues_are_bounded_for_each_server(
         &mut self,
         one: &Probe,
         two: &Probe,
-    ) -> Result<(), Violation> {
+    ) -> Result<Option<Probe>, Violation> {
         let for_absent = self.flood(two, THREE, BURST_LEN, BURST).await;
         // Server 1 may still have long frames for server 3.
         one.transport.set_peers(&self.list(&[ONE, TWO]));
@@ -211,10 +219,40 @@ impl Suite<'_> {
             let burst = self.flood(three.as_ref().unwrap_or(one), TWO, BURST_LEN, BURST).await;
             let other = self.send_a_few(one, Lane::Bulk, attempt).await;
             if self.drain(two, burst, Some(other)).await? || three.is_none() {
+                return Ok(three);
+            }
+        }
+        Err(Violation::Displaced)
+    }
+
+    /// Rule 5. A burst of short frames reaches only the limits that count frames.
+    async fn senders_share_no_limit_in_bytes(
+        &mut self,
+        one: &Probe,
+        two: &Probe,
+        three: &Probe,
+    ) -> Result<(), Violation> {
+        for attempt in 0..ATTEMPTS {
+            // The last flood may have broken a connection.
+            self.exchange(one, two, "after a flood").await?;
+            let flood = self.fill(three, TWO).await;
+            let other = self.send_a_few(one, Lane::Bulk, attempt).await;
+            if self.drain(two, flood, Some(other)).await? {
                 return Ok(());
             }
         }
         Err(Violation::Displaced)
+    }
+
+    /// Rule 5. Unlike an absent server, one that reads nothing can block a write to its connection.
+    async fn stalled_receiver_does_not_delay_others(
+        &mut self,
+        one: &Probe,
+        two: &Probe,
+        three: &Probe,
+    ) -> Result<(), Violation> {
+        self.fill(two, three.id).await;
+        self.exchange(one, two, "while server 3 read nothing").await
     }
 }
 
@@ -328,11 +366,18 @@ impl Suite<'_> {
     async fn flood(&mut self, from: &Probe, to: ServerId, len: usize, frames: usize) -> Label {
         let label = self.label(from, to, Lane::Bulk);
         let frame = label.frame(len);
-        for _ in 0..frames / PER_TICK {
-            from.send(label, &frame, PER_TICK);
+        let per_tick = FRAMES_PER_TICK.min(BYTES_PER_TICK / len);
+        for _ in 0..frames / per_tick {
+            from.send(label, &frame, per_tick);
             self.tick().await;
         }
         label
+    }
+
+    /// Floods a server with long frames, and then fills the remaining room with short ones. Returns the label of the short ones.
+    async fn fill(&mut self, from: &Probe, to: ServerId) -> Label {
+        self.flood(from, to, LONG_LEN, LONG_FLOOD).await;
+        self.flood(from, to, BURST_LEN, FLOOD).await
     }
 
     /// Sends one frame a few times to server 2, and gives it time to get there: twice as much with each attempt.

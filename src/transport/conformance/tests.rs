@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 
 use super::cases::{BURST, BURST_LEN, FOUR, ONE, THREE, TWO};
 use super::*;
-use crate::transport::{Fragmenting, Hub, HubTransport};
+use crate::transport::{Fragmenting, FrameQueue, Hub, HubTransport, QueueLimit};
 use crate::types::{ClusterId, Lane};
 
 /// A hub whose transports are wrapped by a function.
@@ -328,4 +328,80 @@ fn each_planted_bug_is_named() {
     ] {
         assert_eq!(check_wrapped(|end| Box::new(quirky(quirk, end))), Err(violation), "{quirk:?}");
     }
+}
+
+/// The frames that wait for each running server. Each sender may have 1,000 in each lane.
+type Inboxes = Arc<Mutex<BTreeMap<ServerId, Inbox>>>;
+
+struct Inbox {
+    frames: Arc<FrameQueue>,
+    bytes: usize,
+}
+
+/// What a transport wrongly shares among servers.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Shared {
+    /// An inbox takes 1 MiB from all senders together.
+    Bytes,
+    /// One task writes to all servers, and waits for a full inbox to be read.
+    Writer,
+}
+
+struct Sharing {
+    shared: Shared,
+    server: ServerId,
+    inboxes: Inboxes,
+    /// The last server whose inbox was full.
+    full: Mutex<Option<ServerId>>,
+}
+
+#[async_trait]
+impl Transport for Sharing {
+    fn send(&self, to: ServerId, lane: Lane, frame: Bytes) {
+        let mut inboxes = self.inboxes.lock();
+        let mut full = self.full.lock();
+        full.take_if(|server| inboxes[server].bytes == 0);
+        let Some(inbox) = inboxes.get_mut(&to) else { return };
+        let is_blocked = match self.shared {
+            Shared::Bytes => inbox.bytes > 1 << 20,
+            Shared::Writer => full.is_some(),
+        };
+        if to == self.server || lane == Lane::Bulk && is_blocked {
+            return;
+        }
+        let len = frame.len();
+        if inbox.frames.offer(self.server, lane, frame) {
+            inbox.bytes += len;
+        } else {
+            *full = Some(to);
+        }
+    }
+
+    async fn recv(&self) -> Option<(ServerId, Bytes)> {
+        let frames = Arc::clone(&self.inboxes.lock()[&self.server].frames);
+        let (from, frame) = frames.recv().await?;
+        self.inboxes.lock().get_mut(&self.server)?.bytes -= frame.len();
+        Some((from, frame))
+    }
+}
+
+fn check_sharing(shared: Shared) -> Result<usize, Violation> {
+    let inboxes = Inboxes::default();
+    let limit = QueueLimit { frames: 1_000, bytes: usize::MAX };
+    check_wrapped(|end| {
+        let server = end.server();
+        inboxes.lock().insert(server, Inbox { frames: Arc::new(FrameQueue::new(limit, limit)), bytes: 0 });
+        Box::new(Sharing { shared, server, inboxes: Arc::clone(&inboxes), full: Mutex::default() })
+    })
+}
+
+#[test]
+fn one_limit_in_bytes_for_all_senders_is_a_violation() {
+    assert_eq!(check_sharing(Shared::Bytes), Err(Violation::Displaced));
+}
+
+#[test]
+fn one_writer_for_all_receivers_is_a_violation() {
+    let never = Violation::NeverArrived { from: TWO, to: ONE, when: "while server 3 read nothing" };
+    assert_eq!(check_sharing(Shared::Writer), Err(never));
 }
