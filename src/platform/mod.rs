@@ -13,6 +13,7 @@ use std::path::Path;
 use std::sync::{Arc, LazyLock};
 
 use futures::channel::oneshot;
+use futures::future::BoxFuture;
 
 use crate::node::{Clock, Monitor, SystemClock, entropy};
 use crate::peer::PeerConfig;
@@ -49,6 +50,11 @@ pub trait Platform: Send + Sync {
     /// Returns whether slow work may move to threads of its own.
     fn has_threads(&self) -> bool {
         true
+    }
+
+    /// Returns a future that completes when a simulated process gets SIGTERM.
+    fn sigterm(&self) -> BoxFuture<'static, ()> {
+        Box::pin(std::future::pending())
     }
 
     /// Returns a monitor for a server that starts now, and may wrap its storage.

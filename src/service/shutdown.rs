@@ -65,15 +65,15 @@ impl Drain {
 }
 
 /// Returns a future that completes at SIGTERM or Ctrl-C, for [`run`](super::ServiceHandle::run). From this call on, these signals no
-/// longer end the process by themselves. On Windows, closing the console and shutting down count too. In the simulator, the future
-/// never completes.
+/// longer end the process by themselves. On Windows, closing the console and shutting down count too. In the simulator, the chaos
+/// sends the signal.
 ///
 /// # Errors
 ///
 /// Returns an error outside a tokio runtime that has I/O enabled, or if a signal cannot be handled.
 pub fn shutdown_signal() -> io::Result<impl Future<Output = ()> + Send + 'static> {
-    if crate::platform::simulated().is_some() {
-        return Ok(std::future::pending().boxed());
+    if let Some(platform) = crate::platform::simulated() {
+        return Ok(platform.sigterm());
     }
     Ok(select_all(crate::transport::links::with_runtime(signals).map_err(io::Error::other)??)
         .map(drop)

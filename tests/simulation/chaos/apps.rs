@@ -7,6 +7,7 @@ use std::time::Duration;
 use futures::future::{Either, select};
 use quorate::client::{ClientError, NodeData};
 use quorate::recipes::{Leadership, Lock};
+use quorate::service::shutdown_signal;
 use quorate::{Client, ErrorCode, ExpectedVersion, Zxid};
 
 use super::stage::{Outcome, Stage, TOTAL};
@@ -271,4 +272,57 @@ pub(super) async fn all_changes_are_counted(stage: Stage, client: Client) -> Out
     let changes = client.get("/n").await?.stat.version as u64;
     assert_eq!(stage.outside().numbers[0], changes, "the count is wrong");
     Ok(())
+}
+
+/// A new leader that finds the journal of another one sets that aside. The bug assumes that none was set aside before.
+pub(super) async fn takeover_that_works_only_once(stage: Stage, index: usize, client: Client) -> Outcome {
+    let guard = Lock::new(&client, "/lock")?.acquire().await?;
+    if stage.outside().is_over {
+        return Ok(());
+    }
+    let before = std::mem::replace(&mut stage.outside().numbers[0], index as u64 + 1);
+    if before != 0 && before != index as u64 + 1 {
+        let name = if stage.has_bug { 0 } else { guard.token().as_u64() };
+        assert!(stage.outside().seen.insert(name), "a journal was overwritten");
+    }
+    while stage.has_work().await {
+        client.set("/n", "0").await?;
+    }
+    Ok(())
+}
+
+/// One instance collects jobs, and does them in batches. At a shutdown, it saves its position once more.
+pub(super) async fn shutdown_that_drops_its_batch(stage: Stage, index: usize, client: Client) -> Outcome {
+    if index != 0 {
+        return Ok(());
+    }
+    let mut signal = pin!(shutdown_signal()?);
+    let first = number(&client.get("/n").await?);
+    let mut batch = first..first;
+    while let Either::Right((true, _)) = select(&mut signal, pin!(stage.has_work())).await {
+        batch.end += 1;
+        if batch.end - batch.start == 5 {
+            stage.outside().seen.extend(&mut batch);
+            client.set("/n", batch.end.to_string()).await?;
+        }
+    }
+    let is_over = stage.outside().is_over;
+    if is_over || !stage.has_bug {
+        stage.outside().seen.extend(&mut batch);
+    }
+    client.set("/n", batch.end.to_string()).await?;
+    Ok(())
+}
+
+/// Each instance registers, and then keeps reading the other registrations. One may vanish between the list and the read.
+pub(super) async fn listed_member_taken_to_exist(stage: Stage, _: usize, client: Client) -> Outcome {
+    client.create("/jobs/member-", "").ephemeral().sequential().await?;
+    while stage.has_work().await {
+        for name in client.children("/jobs").await?.names.iter() {
+            let member = client.exists(format!("/jobs/{name}")).await?;
+            assert!(member.is_some() || !stage.has_bug, "{name} has no address");
+        }
+    }
+    // Closing the session would remove the registration without an expiry.
+    std::future::pending().await
 }

@@ -62,9 +62,31 @@ planted! {
     position_saved_before_the_work: no_job_was_skipped,
     marker_that_outlives_its_process: nobody_is_busy,
     one_event_taken_for_one_change: all_changes_are_counted,
+    takeover_that_works_only_once: nothing,
+    listed_member_taken_to_exist: nothing,
 }
 
 #[test]
 fn bug_that_needs_an_expiry_is_found_on_replicas() {
     assert_found(leader_that_ignores_its_loss::APP, Home::Replicas);
+}
+
+/// Only hosts get signals.
+mod shutdown_that_drops_its_batch {
+    use super::*;
+
+    const APP: App = App {
+        work: |stage, index, client| Box::pin(apps::shutdown_that_drops_its_batch(stage, index, client)),
+        check: |stage, client| Box::pin(apps::no_job_was_skipped(stage, client)),
+    };
+
+    #[test]
+    fn is_found_on_hosts() {
+        assert_found(APP, Home::Hosts);
+    }
+
+    #[test]
+    fn twin_passes_on_hosts() {
+        check(2, APP, Home::Hosts, false);
+    }
 }

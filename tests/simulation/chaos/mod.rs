@@ -2,6 +2,7 @@
 
 mod apps;
 mod bugs;
+mod faults;
 mod misuse;
 mod reports;
 mod stage;

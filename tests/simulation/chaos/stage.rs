@@ -47,7 +47,7 @@ pub(super) struct Outside {
     pub(super) numbers: [u64; 3],
     pub(super) seen: BTreeSet<u64>,
     pub(super) newest: Zxid,
-    is_over: bool,
+    pub(super) is_over: bool,
 }
 
 impl Stage {

@@ -15,6 +15,8 @@ mod victim;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::poll_fn;
+use std::pin::pin;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use futures::future::{Either, select};
@@ -40,6 +42,14 @@ const RECOVERY: Duration = Duration::from_secs(10);
 /// How long the processes run undisturbed at the end, so that they can react to the last expiry.
 const QUIET: Duration = Duration::from_secs(1);
 
+/// How many expiries after the end of the duration are followed by aftershocks, and for how long. Most sessions outlive a short
+/// chaos, so the code that takes over from them would otherwise meet no fault.
+const LATE_EXPIRIES: usize = 2;
+const AFTERSHOCKS: Duration = Duration::from_secs(2);
+
+/// How long a host may run after SIGTERM before it is killed. It is the default of Kubernetes.
+const GRACE_PERIOD: Duration = Duration::from_secs(30);
+
 const NOTHING_HIT: &str =
     "the chaos has hit nothing; start the hosts or servers first, and give it some seconds";
 
@@ -49,6 +59,12 @@ impl World {
     /// They crash and restart, lose power, pause, lag, and are cut off. Some faults last until the victim's sessions have expired.
     /// About half strike just before or after a call, or lose its reply. None destroys synced data or changes a clock, so all of
     /// quorate's guarantees hold. Healing a victim's links also ends the test's own cuts of them.
+    ///
+    /// Two hosts can also be cut off from each other only. A host that waits for `shutdown_signal` can get that signal. It starts again
+    /// once it has exited, or is killed after 30 s.
+    ///
+    /// Sessions often expire only after `duration`. Up to two such expiries are followed by two more seconds of faults, which hit
+    /// the recovery. The time that this adds does not count towards [`time_limit`](crate::WorldConfig::time_limit).
     ///
     /// It returns once all clients are connected, and the sessions of killed processes have expired. That can be some session
     /// timeouts after `duration`.
@@ -64,22 +80,74 @@ impl World {
             "a chaos is running already; await it first"
         } else {
             // A task of its own heals the faults also if the caller stops waiting.
-            return self.spawn(self.clone().run_chaos(duration)).await.unwrap_or_default();
+            let caller = Arc::new(());
+            let task = self.spawn(self.clone().run_chaos(duration, Arc::downgrade(&caller)));
+            return task.await.unwrap_or_default();
         };
         self.inner().checker().fail(Failure::Misused(misuse.to_owned()));
     }
 
-    async fn run_chaos(self, duration: Duration) {
+    async fn run_chaos(self, duration: Duration, caller: Weak<()>) {
         let (chaos, began) = (&self.inner().chaos, self.now());
         chaos.lock().round += 1;
         let round = chaos.lock().round;
         if chaos.lock().ends_trace {
             self.trace().keep_nothing();
         }
-        let longest = duration.min(self.inner().config.time_limit);
-        let strikes =
-            chaos.lock().script.clone().unwrap_or_else(|| Strike::draw_all(self.seed(), round, longest));
-        for strike in strikes.into_iter().filter(|strike| strike.round == round && strike.after < duration) {
+        let script = chaos.lock().script.clone();
+        if let Some(mut script) = script {
+            script.retain(|strike| strike.round == round);
+            let end = match script.last() {
+                Some(last) if last.after >= duration => last.after + AFTERSHOCKS,
+                _ => duration,
+            };
+            chaos.lock().overtime += end.saturating_sub(duration);
+            self.inject_all(began, script, end).await;
+        } else {
+            let longest = duration.min(self.inner().config.time_limit);
+            self.inject_all(began, Strike::draw_all(self.seed(), round, longest), duration).await;
+            if chaos.lock().has_missed() {
+                self.inner().checker().fail(Failure::Misused(NOTHING_HIT.to_owned()));
+            }
+            self.inject_aftershocks(began, duration.min(AFTERSHOCKS), &caller).await;
+        }
+        while !chaos.lock().victims.is_empty() {
+            self.sleep(POLL).await;
+        }
+        self.await_sessions(|| self.has_settled()).await;
+        self.sleep(QUIET).await;
+        chaos.lock().is_running = false;
+    }
+
+    /// Injects faults for the time `length` after each of the next expiries. A caller that has stopped waiting expects no more faults.
+    async fn inject_aftershocks(&self, began: Time, length: Duration, caller: &Weak<()>) {
+        let (chaos, timeline) = (&self.inner().chaos, &self.inner().timeline);
+        let round = chaos.lock().round;
+        for _ in 0..LATE_EXPIRIES {
+            let mut counted = self.now();
+            let is_over = || {
+                let now = self.now();
+                chaos.lock().overtime += now.since(std::mem::replace(&mut counted, now));
+                let is_healed = chaos.lock().victims.is_empty();
+                caller.strong_count() == 0 || is_healed && self.has_settled()
+            };
+            if let Either::Right(_) = select(timeline.next_expiry(), pin!(self.await_sessions(is_over))).await
+            {
+                return;
+            }
+            chaos.lock().overtime += length;
+            let expiry = self.now().since(began);
+            // The world's own generator must yield the same numbers in a run that follows a script.
+            let mut rng = SeededRng::seed_from_u64(self.seed().rotate_left(32) ^ self.now().as_micros());
+            let strikes = Strike::draw_aftershocks(&mut rng, round, expiry, length);
+            self.inject_all(began, strikes, expiry + length).await;
+        }
+    }
+
+    /// Injects each fault when it is due, or when it meets its call. Returns at `end`, counted from the start.
+    async fn inject_all(&self, began: Time, strikes: Vec<Strike>, end: Duration) {
+        let chaos = &self.inner().chaos;
+        for strike in strikes {
             self.inject_hits(began, strike.after).await;
             if strike.moment == Moment::AtOnce {
                 let victim = strike.victim.or_else(|| self.choose_victim(strike.lot));
@@ -89,17 +157,8 @@ impl World {
                 chaos.lock().armed.push(strike);
             }
         }
-        self.inject_hits(began, duration).await;
+        self.inject_hits(began, end).await;
         chaos.lock().armed.clear();
-        if chaos.lock().has_missed() {
-            self.inner().checker().fail(Failure::Misused(NOTHING_HIT.to_owned()));
-        }
-        while !chaos.lock().victims.is_empty() {
-            self.sleep(POLL).await;
-        }
-        self.await_sessions(|| self.has_settled()).await;
-        self.sleep(QUIET).await;
-        chaos.lock().is_running = false;
     }
 
     /// Injects the faults that meet their calls, until `after` the start.
@@ -140,20 +199,27 @@ impl World {
         sessions.retain(|_, session| session.process == actor);
         // In a later run, the fault must be waiting when its call comes.
         let lead = Duration::from_millis((strike.moment != Moment::AtOnce).into());
-        (strike.after, strike.effect) =
-            (self.now().since(began).saturating_sub(lead), victim.closest(strike.effect));
+        strike = victim.closest(strike);
+        strike.after = self.now().since(began).saturating_sub(lead);
         strike.expires &= !sessions.is_empty() && chaos.lock().spared.is_none();
         if strike.expires {
             chaos.lock().spared = Some(self.running_servers().into_keys().collect());
         }
         chaos.lock().victims.insert(actor);
         chaos.lock().paused.extend((strike.effect == Effect::Pause).then_some(actor));
+        if strike.effect == Effect::Shutdown {
+            chaos.lock().stopping.insert(actor);
+        }
         chaos.lock().struck.push(strike.clone());
         self.count_fault(if strike.moment == Moment::AtOnce { "chaos" } else { "chaos_at_call" });
-        let entry = timeline.begin(actor, EntryKind::Fault, || describe(&strike, call));
+        let text = self.describe_strike(&strike, call);
+        let entry = timeline.begin(actor, EntryKind::Fault, || text);
         timeline.without_entries(|| victim.inject(self, strike.effect));
         let world = self.clone();
         self.spawn(async move {
+            if strike.effect == Effect::Shutdown {
+                world.await_exit(actor).await;
+            }
             if strike.expires {
                 world
                     .await_sessions(|| sessions.keys().all(|id| !timeline.lock().sessions.contains_key(id)))
@@ -167,12 +233,24 @@ impl World {
         });
     }
 
+    /// Waits until a host has shut down. Kills it at the end of the grace period.
+    async fn await_exit(&self, host: Actor) {
+        let deadline = self.now() + GRACE_PERIOD;
+        while let Some(victim) = Victim::of(self, host) {
+            if self.now() >= deadline {
+                return victim.inject(self, Effect::Crash);
+            }
+            self.inner().chaos.lock().overtime += POLL;
+            self.sleep(POLL).await;
+        }
+    }
+
     /// Waits for `condition`, at most for as long as a session can take to expire. The test's own faults may prevent it.
-    async fn await_sessions(&self, condition: impl Fn() -> bool) {
+    async fn await_sessions(&self, mut condition: impl FnMut() -> bool) {
         let longest = self.inner().timeline.lock().sessions.values().map(|session| session.timeout).max();
         let deadline = self.now() + longest.unwrap_or_default() + RECOVERY;
         while !condition() && self.now() < deadline {
-            self.sleep(POLL).await;
+            select(self.inner().timeline.next_expiry(), self.sleep(POLL)).await;
         }
     }
 
@@ -195,22 +273,29 @@ impl World {
         let own = own.chain(self.inner().hosts.servers());
         own.collect()
     }
-}
 
-fn describe(strike: &Strike, call: &str) -> String {
-    let effect = match strike.effect {
-        Effect::Crash => "is killed",
-        Effect::PowerLoss => "loses power",
-        Effect::Pause => "is paused",
-        Effect::Isolation => "is cut off",
-        Effect::Lag => "lags behind the other servers",
-    };
-    match strike.moment {
-        Moment::AtOnce => effect.to_owned(),
-        Moment::BeforeCall => format!("{effect} just before it sends `{call}`"),
-        Moment::AfterCall => format!("{effect} after `{call}` was executed, before its code sees the result"),
-        Moment::LostReply => {
-            format!("{effect} just as a reply arrives, while it awaits `{call}`; the write was executed")
+    fn describe_strike(&self, strike: &Strike, call: &str) -> String {
+        let effect = match strike.effect {
+            Effect::Crash => "is killed",
+            Effect::PowerLoss => "loses power",
+            Effect::Pause => "is paused",
+            Effect::Isolation => "is cut off",
+            Effect::Lag => "lags behind the other servers",
+            Effect::Shutdown => "gets SIGTERM",
+            #[cfg(feature = "tokio-no-provider")]
+            Effect::Partition(other) => {
+                &format!("is cut off from {}", self.inner().timeline.lock().name(other))
+            }
+        };
+        match strike.moment {
+            Moment::AtOnce => effect.to_owned(),
+            Moment::BeforeCall => format!("{effect} just before it sends `{call}`"),
+            Moment::AfterCall => {
+                format!("{effect} after `{call}` was executed, before its code sees the result")
+            }
+            Moment::LostReply => {
+                format!("{effect} just as a reply arrives, while it awaits `{call}`; the write was executed")
+            }
         }
     }
 }

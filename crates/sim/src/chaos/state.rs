@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
+use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard};
 
@@ -24,6 +25,10 @@ pub(crate) struct ChaosState {
     pub(crate) at_work: BTreeSet<Actor>,
     /// Whether the trace stops keeping events. Describing them would take most of the time.
     pub(crate) ends_trace: bool,
+    /// The victims that have got SIGTERM, and were not started again yet.
+    pub(crate) stopping: BTreeSet<Actor>,
+    /// The time that aftershocks and shutdowns have added. It does not count towards the world's time limit.
+    pub(crate) overtime: Duration,
     pub(super) round: u32,
     pub(super) is_running: bool,
     /// The faults that wait for a call.
@@ -104,12 +109,13 @@ impl ChaosState {
     pub(super) fn release(&mut self, victim: Actor) {
         self.victims.remove(&victim);
         self.paused.remove(&victim);
+        self.stopping.remove(&victim);
         self.wake();
     }
 
     /// Returns whether none of the faults that were drawn for this round has struck.
     pub(super) fn has_missed(&self) -> bool {
-        self.script.is_none() && self.struck.iter().all(|strike| strike.round != self.round)
+        self.struck.iter().all(|strike| strike.round != self.round)
     }
 
     pub(super) fn take_hits(&mut self) -> Vec<(Strike, String)> {

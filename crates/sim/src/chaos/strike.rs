@@ -45,6 +45,11 @@ pub(super) enum Effect {
     Isolation,
     /// A server gets the messages of the others late.
     Lag,
+    /// A host gets SIGTERM, and starts again after it has exited.
+    Shutdown,
+    /// A host is cut off from this other host only.
+    #[cfg(feature = "tokio-no-provider")]
+    Partition(Actor),
 }
 
 impl Strike {
@@ -65,6 +70,24 @@ impl Strike {
         strikes
     }
 
+    /// Draws the faults for the time `length` after an expiry, in the order of their times. The first one is due before the other
+    /// processes hear of the expiry, so it can meet the calls with which they take over.
+    pub(super) fn draw_aftershocks(
+        rng: &mut SeededRng,
+        round: u32,
+        expiry: Duration,
+        length: Duration,
+    ) -> Vec<Self> {
+        // The fault that has waited for this expiry must first stop sparing the servers.
+        let mut after = expiry + Duration::from_micros(1);
+        let mut strikes = Vec::new();
+        while after < expiry + length {
+            strikes.push(Self::draw(rng, round, after));
+            after += up_to(rng, length * 2 / 3);
+        }
+        strikes
+    }
+
     fn draw(rng: &mut SeededRng, round: u32, after: Duration) -> Self {
         let moment = match rng.below(12) {
             0..3 => Moment::BeforeCall,
@@ -74,13 +97,15 @@ impl Strike {
         };
         let effect = match rng.below(10) {
             _ if moment == Moment::LostReply => Effect::Isolation,
-            0..2 => Effect::Crash,
+            0 => Effect::Crash,
+            1 => Effect::Shutdown,
             2 => Effect::PowerLoss,
             3..7 => Effect::Pause,
             7 => Effect::Isolation,
             _ => Effect::Lag,
         };
-        let expires = rng.chance(if matches!(effect, Effect::Crash | Effect::PowerLoss) { 1 } else { 4 }, 10);
+        let ends_process = matches!(effect, Effect::Crash | Effect::PowerLoss | Effect::Shutdown);
+        let expires = rng.chance(if ends_process { 1 } else { 4 }, 10);
         let least = Duration::from_millis(if expires { 200 << rng.below(3) } else { 25 << rng.below(7) });
         let (length, skips, lot) = (least + up_to(rng, least), rng.below(6), rng.next_u64());
         Self { round, after, moment, skips, effect, expires, length, lot, victim: None, call: None }

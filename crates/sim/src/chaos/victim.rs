@@ -1,6 +1,6 @@
 //! The same effects for servers, processes and hosts.
 
-use super::strike::Effect;
+use super::strike::{Effect, Strike};
 #[cfg(feature = "tokio-no-provider")]
 use crate::Host;
 use crate::{Actor, Fault, Process, SimServer, World};
@@ -30,42 +30,53 @@ impl Victim {
         }
     }
 
-    /// Returns the effect that comes closest to `wanted` for this victim.
-    pub(super) fn closest(&self, wanted: Effect) -> Effect {
-        match (self, wanted) {
-            (Self::Server(_), _) => wanted,
-            (Self::Process(process), Effect::Crash | Effect::PowerLoss) if process.has_worker() => {
-                Effect::Crash
+    /// Returns the fault that comes closest to `wanted` for this victim.
+    pub(super) fn closest(&self, wanted: Strike) -> Strike {
+        let effect = match (self, wanted.effect) {
+            (Self::Server(_), Effect::Shutdown) => Effect::Crash,
+            (Self::Process(process), Effect::Crash | Effect::PowerLoss | Effect::Shutdown) => {
+                if process.has_worker() { Effect::Crash } else { Effect::Pause }
             }
-            (Self::Process(_), Effect::Crash | Effect::PowerLoss) => Effect::Pause,
             // A connection delivers late what an isolation has held up.
-            (_, Effect::Lag) => Effect::Isolation,
-            _ => wanted,
-        }
+            (Self::Process(_), Effect::Lag) => Effect::Isolation,
+            #[cfg(feature = "tokio-no-provider")]
+            (Self::Host(host), Effect::Shutdown) if !host.handles_sigterm() => Effect::Crash,
+            #[cfg(feature = "tokio-no-provider")]
+            (Self::Host(host), Effect::Lag) => return partition(host, wanted),
+            (_, effect) => effect,
+        };
+        Strike { effect, ..wanted }
     }
 
+    /// Injects an effect that [`closest`](Self::closest) has returned.
     pub(super) fn inject(&self, world: &World, effect: Effect) {
         match self {
             Self::Server(server) => match effect {
                 Effect::Crash => server.crash(),
                 Effect::PowerLoss => server.power_loss(),
                 Effect::Pause => server.pause(),
-                Effect::Isolation => server.isolate(),
                 Effect::Lag => {
                     world.servers().iter().for_each(|other| world.apply(Fault::Hold(other.id(), server.id())))
                 }
+                _ => server.isolate(),
             },
             Self::Process(process) => match effect {
-                Effect::Crash | Effect::PowerLoss => process.kill(),
+                Effect::Crash => process.kill(),
                 Effect::Pause => process.pause(),
-                Effect::Isolation | Effect::Lag => process.cut_off(),
+                _ => process.cut_off(),
             },
             #[cfg(feature = "tokio-no-provider")]
             Self::Host(host) => match effect {
                 Effect::Crash => host.crash(),
                 Effect::PowerLoss => host.power_loss(),
+                Effect::Shutdown => host.send_sigterm(),
                 Effect::Pause => host.pause(),
                 Effect::Isolation | Effect::Lag => host.isolate(),
+                Effect::Partition(other) => {
+                    if let Some(other) = world.inner().hosts.find(other) {
+                        host.partition(&other);
+                    }
+                }
             },
         }
     }
@@ -75,23 +86,36 @@ impl Victim {
             Self::Server(server) => match effect {
                 Effect::Crash | Effect::PowerLoss => server.restart(),
                 Effect::Pause => server.resume(),
-                Effect::Isolation => server.rejoin(),
                 Effect::Lag => world
                     .servers()
                     .iter()
                     .for_each(|other| world.apply(Fault::Release(other.id(), server.id()))),
+                _ => server.rejoin(),
             },
             Self::Process(process) => match effect {
-                Effect::Crash | Effect::PowerLoss => process.restart_workers(),
+                Effect::Crash => process.restart_workers(),
                 Effect::Pause => process.resume(),
-                Effect::Isolation | Effect::Lag => process.reconnect(),
+                _ => process.reconnect(),
             },
             #[cfg(feature = "tokio-no-provider")]
             Self::Host(host) => match effect {
-                Effect::Crash | Effect::PowerLoss => host.restart(),
+                Effect::Crash | Effect::PowerLoss | Effect::Shutdown => host.restart(),
                 Effect::Pause => host.resume(),
-                Effect::Isolation | Effect::Lag => host.rejoin(),
+                Effect::Isolation | Effect::Lag | Effect::Partition(_) => host.rejoin(),
             },
         }
     }
+}
+
+/// Turns a fault into a partition from a host with which `host` has had a connection. Without such a host, it is an isolation.
+#[cfg(feature = "tokio-no-provider")]
+fn partition(host: &Host, wanted: Strike) -> Strike {
+    let contacts = host.contacts();
+    let index = wanted.lot.checked_rem(contacts.len() as u64);
+    let Some(other) = index.and_then(|index| contacts.get(index as usize)) else {
+        return Strike { effect: Effect::Isolation, ..wanted };
+    };
+    // Sessions can outlive a partition. So it lasts up to ten seconds instead of waiting for an expiry.
+    let length = if wanted.expires { wanted.length * 6 } else { wanted.length };
+    Strike { effect: Effect::Partition(*other), expires: false, length, ..wanted }
 }

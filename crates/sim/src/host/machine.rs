@@ -6,6 +6,7 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use futures::future::BoxFuture;
 use parking_lot::Mutex;
 
 use quorate::hooks::{Incoming, Platform, StartingServer, StreamNetwork};
@@ -17,6 +18,7 @@ use quorate::types::{ClusterId, SeededRng, ServerId};
 
 use super::checks::Starting;
 use super::network::Interface;
+use super::sigterm::Sigterm;
 use super::watcher::HostWatcher;
 use crate::disk::SimDisk;
 use crate::{SimClock, StorageConfig};
@@ -41,6 +43,7 @@ pub(super) struct Machine {
     pub(super) disks: Arc<Disks>,
     pub(super) files: StorageConfig,
     pub(super) rng: Mutex<SeededRng>,
+    pub(super) sigterm: Arc<Sigterm>,
     pub(super) watcher: HostWatcher,
 }
 
@@ -76,6 +79,10 @@ impl Platform for Machine {
 
     fn has_threads(&self) -> bool {
         false
+    }
+
+    fn sigterm(&self) -> BoxFuture<'static, ()> {
+        self.sigterm.listen()
     }
 
     fn observe(&self, server: StartingServer<'_>) -> Option<Arc<dyn Monitor>> {

@@ -7,6 +7,7 @@ mod network;
 mod pipe;
 mod quorum;
 mod runtime;
+mod sigterm;
 mod watcher;
 
 use std::collections::BTreeMap;
@@ -26,6 +27,7 @@ use self::checks::AllChecks;
 use self::machine::{Disks, Machine};
 use self::network::HostNetwork;
 use self::runtime::HostRuntime;
+use self::sigterm::Sigterm;
 use self::watcher::{HostWatcher, Watcher};
 use crate::disk::SimDisk;
 use crate::report::timeline::EntryKind;
@@ -110,6 +112,7 @@ pub struct Host {
     main: Arc<Main>,
     clock: SimClock,
     disks: Arc<Disks>,
+    sigterm: Arc<Sigterm>,
     /// The address of the process while it runs.
     ip: Arc<Mutex<Option<IpAddr>>>,
 }
@@ -125,8 +128,8 @@ impl World {
     /// address. The part of a name after its first dot resolves to all hosts that share it, and those must form one ensemble.
     /// The world's own servers accept clients at `quorum:2181`, and each by itself at `s1.quorum:2181` and so on.
     ///
-    /// If `main` returns `Ok`, the process exits. An error, or a panic in any task, fails the world. The servers
-    /// of each ensemble are checked like the world's own.
+    /// If `main` returns `Ok`, the process exits. An error, or a panic in any task, fails the world. After the
+    /// [chaos](Self::chaos) has sent SIGTERM, an error only ends the process. The servers of each ensemble are checked like the world's own.
     ///
     /// ```
     /// use quorate::Server;
@@ -149,8 +152,16 @@ impl World {
     {
         let main = Arc::new(move |ip| main(ip).map(|ended| ended.map_err(|error| error.to_string())).boxed());
         let (world, number, clock) = (self.clone(), self.process().number(), self.clock());
-        let host =
-            Host { world, name: name.into(), number, main, clock, disks: Arc::default(), ip: Arc::default() };
+        let host = Host {
+            world,
+            name: name.into(),
+            number,
+            main,
+            clock,
+            disks: Arc::default(),
+            sigterm: Arc::default(),
+            ip: Arc::default(),
+        };
         self.add_host(host)
     }
 
@@ -217,6 +228,7 @@ impl Host {
             disks: Arc::clone(&self.disks),
             files: world.inner().config.files,
             rng: Mutex::new(world.fork_rng()),
+            sigterm: Arc::clone(&self.sigterm),
             watcher: HostWatcher::new(world, self.actor(), &self.name),
         };
         let (host, main, tick) = (self.clone(), Arc::clone(&self.main), hosts.network.conditions().tick);
@@ -228,6 +240,11 @@ impl Host {
             };
             match ended {
                 Ok(Ok(())) => host.end("exit"),
+                Ok(Err(error)) if host.world.inner().chaos.lock().stopping.contains(&host.actor()) => {
+                    let text = || format!("shuts down with an error: {error}");
+                    host.world.inner().timeline.add(host.actor(), EntryKind::Notice, text);
+                    host.end("exit");
+                }
                 Ok(Err(error)) => host.fail(Failure::HostFailed {
                     at: host.world.now(),
                     host: host.name.to_string(),
@@ -309,6 +326,23 @@ impl Host {
     pub(crate) fn observe(&self, server: Starting<'_>) -> Option<Arc<dyn quorate::node::Monitor>> {
         let disk = server.dir.map(|dir| self.disk(dir));
         HostWatcher::new(&self.world, self.actor(), &self.name).observe(server, disk)
+    }
+
+    /// Returns whether the process has a future of `shutdown_signal`.
+    pub(crate) fn handles_sigterm(&self) -> bool {
+        self.sigterm.has_listener()
+    }
+
+    pub(crate) fn send_sigterm(&self) {
+        self.note("SIGTERM");
+        self.sigterm.send();
+    }
+
+    /// Returns the running hosts with which this host has had a connection.
+    pub(crate) fn contacts(&self) -> Vec<Actor> {
+        let hosts = &self.world.inner().hosts;
+        let contacts = hosts.network.contacts_of(self.number).into_iter().map(Actor::Client);
+        contacts.filter(|other| hosts.find(*other).is_some_and(|other| other.is_running())).collect()
     }
 
     /// Takes the name and the files from the process, so that its destructors change nothing.

@@ -41,6 +41,8 @@ struct State {
     owners: BTreeMap<IpAddr, usize>,
     /// The hosts that are cut off, each with the host that it cannot reach, or `None` for all.
     cuts: BTreeSet<(u64, Option<u64>)>,
+    /// The pairs of hosts that have had a connection, in both orders.
+    contacts: BTreeSet<(u64, u64)>,
     /// The readers whose data is held up by a cut.
     held_up: Vec<Waker>,
 }
@@ -134,6 +136,11 @@ impl HostNetwork {
         }
     }
 
+    /// Returns the other hosts with which `host` has had a connection.
+    pub(super) fn contacts_of(&self, host: u64) -> Vec<u64> {
+        self.0.lock().contacts.range((host, 0)..=(host, u64::MAX)).map(|(_, other)| *other).collect()
+    }
+
     pub(super) fn cut(&self, host: u64, from: Option<u64>) {
         self.0.lock().cuts.insert((host, from));
     }
@@ -150,6 +157,14 @@ impl HostNetwork {
 impl State {
     fn owner(&mut self, ip: IpAddr) -> Option<&mut Attached> {
         self.processes.get_mut(*self.owners.get(&ip)?)
+    }
+
+    fn record_contact(&mut self, processes: [usize; 2]) {
+        if let [Some(one), Some(other)] = processes.map(|process| self.processes.get(process))
+            && one.host != other.host
+        {
+            self.contacts.extend([(one.host, other.host), (other.host, one.host)]);
+        }
     }
 
     /// Chooses the address for a process that starts on `host`.
@@ -291,6 +306,7 @@ impl StreamNetwork for Interface {
         let accepted = (Box::new(far) as _, SocketAddr::new(self.ip, 0).to_string());
         listener.unbounded_send(Ok(accepted)).map_err(|_| io::ErrorKind::ConnectionRefused)?;
         pump.set();
+        self.network.0.lock().record_contact([self.process, other]);
         Ok(Box::new(near))
     }
 }

@@ -4,6 +4,8 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::FutureExt as _;
+use futures::channel::oneshot;
 use parking_lot::{Mutex, MutexGuard};
 
 use quorate::types::{SessionId, Time};
@@ -37,6 +39,8 @@ pub(crate) struct TimelineState {
     pub(crate) open: BTreeMap<u64, Entry>,
     ended: BTreeMap<Actor, VecDeque<Entry>>,
     last_number: u64,
+    /// The tasks that wait for the next expiry.
+    expiry_listeners: Vec<oneshot::Sender<()>>,
 }
 
 /// A client that has not ended.
@@ -144,6 +148,16 @@ impl Timeline {
         self.add(process, EntryKind::Session, || {
             format!("the quorum expires session {session}, and deletes its ephemeral nodes")
         });
+        self.lock().expiry_listeners.clear();
+    }
+
+    /// Returns a future that completes when the next expiry is committed.
+    pub(crate) fn next_expiry(&self) -> impl Future<Output = ()> + Unpin + use<> {
+        let (sender, receiver) = oneshot::channel();
+        let mut state = self.lock();
+        state.expiry_listeners.retain(|listener| !listener.is_canceled());
+        state.expiry_listeners.push(sender);
+        receiver.map(drop)
     }
 }
 

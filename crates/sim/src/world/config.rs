@@ -44,7 +44,8 @@ pub struct WorldConfig {
     /// Which events of the trace are kept.
     #[serde(skip)]
     pub keep: KeptEvents,
-    /// The maximum virtual time of one call of [`World::run`](crate::World::run).
+    /// The maximum virtual time of one call of [`World::run`](crate::World::run). A [chaos](crate::World::chaos) adds the time of
+    /// its late faults.
     #[serde(with = "duration")]
     pub time_limit: Duration,
 }

@@ -29,6 +29,7 @@ impl World {
     ///
     /// `work` starts again with a new client after its session has expired, as in [`across_sessions`], and after each restart of the
     /// host. Any other error fails the world. If it returns `Ok`, it never runs again: its session is closed, and the host exits.
+    /// If it returns after the [chaos](Self::chaos) has sent SIGTERM, it starts again, whatever its result.
     pub fn worker<F, E>(&self, name: &str, work: impl Fn(Client) -> F + Send + Sync + 'static) -> Host
     where
         F: Future<Output = Result<(), E>> + Send + 'static,
@@ -92,13 +93,19 @@ impl Process {
 /// Handles the result of `work` at once, because the process may be killed while it closes its session.
 fn supervised(world: &World, host: String, work: Arc<Work>) -> Arc<Work> {
     let (checker, executor) = (world.inner().checker().clone(), world.inner().executor().clone());
-    let shared = Arc::new((checker, executor, host, work, AtomicBool::new(false)));
+    let (timeline, chaos) = (world.inner().timeline.clone(), world.inner().chaos.clone());
+    let is_stopping = move || {
+        let process = timeline.lock().running;
+        process.is_some_and(|process| chaos.lock().stopping.contains(&process))
+    };
+    let shared = Arc::new((checker, executor, host, work, is_stopping, AtomicBool::new(false)));
     Arc::new(move |client| {
         let shared = Arc::clone(&shared);
         Box::pin(async move {
-            let (checker, executor, host, work, is_done) = &*shared;
+            let (checker, executor, host, work, is_stopping, is_done) = &*shared;
             let result = if is_done.load(Ordering::Relaxed) { Ok(()) } else { work(client.clone()).await };
             match &result {
+                _ if is_stopping() => {}
                 Ok(()) => is_done.store(true, Ordering::Relaxed),
                 Err(_) if client.state() == SessionState::Expired => {}
                 Err(error) => checker.fail(Failure::HostFailed {

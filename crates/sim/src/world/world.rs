@@ -426,7 +426,8 @@ impl World {
     /// Takes a trait object, so that this loop is not compiled again for each test.
     fn drive<T>(&self, mut future: Pin<&mut dyn Future<Output = T>>) -> Result<T, Failure> {
         let executor = &self.inner.executor;
-        let until = executor.now() + self.inner.config.time_limit;
+        let mut until = executor.now() + self.inner.config.time_limit;
+        self.inner.chaos.lock().overtime = Duration::ZERO;
         let woken = Arc::new(Flag(AtomicBool::new(true)));
         let waker = Waker::from(Arc::clone(&woken));
         loop {
@@ -442,6 +443,11 @@ impl World {
                 return Err(failure);
             }
             if executor.step(until)? == Step::Idle && !woken.0.load(Ordering::Relaxed) {
+                let overtime = std::mem::take(&mut self.inner.chaos.lock().overtime);
+                if !overtime.is_zero() {
+                    until += overtime;
+                    continue;
+                }
                 let at = executor.now();
                 return Err(if executor.has_timers() {
                     Failure::TooSlow { at, what: "the future given to `run`".to_owned() }
