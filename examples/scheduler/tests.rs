@@ -1,6 +1,6 @@
 //! Runs the example's `service.rs`, unchanged, in the simulator, with its HTTP on the world's network.
 //!
-//! A caller sends jobs to random replicas, under faults. Each job that was accepted must run. `QUORATE_SEEDS=1000` runs more worlds.
+//! A caller sends jobs to random replicas, under chaos. Each job that was accepted must run. `QUORATE_SEEDS=1000` runs more worlds.
 
 mod app;
 mod service;
@@ -10,10 +10,9 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use axum::http::{Request, StatusCode};
-use futures::channel::oneshot;
 use quorate::SeededRng;
-use quorate::service::BoxError;
-use quorate_sim::{Host, World, WorldConfig, check_determinism, check_with, net};
+use quorate::service::{BoxError, shutdown_signal};
+use quorate_sim::{World, WorldConfig, check_determinism, check_with, net};
 use tokio::time::{sleep, timeout};
 
 use app::{App, Connect, send};
@@ -22,6 +21,7 @@ const CONNECT: Connect = |address| Box::pin(async { Ok(Box::new(net::connect(add
 
 #[derive(Default)]
 struct Ledger {
+    sent: u64,
     accepted: BTreeSet<String>,
     ran: BTreeSet<String>,
     is_closed: bool,
@@ -29,17 +29,12 @@ struct Ledger {
 
 type Shared<T> = Arc<Mutex<T>>;
 
-struct Replica {
-    host: Host,
-    sigterm: Shared<Option<oneshot::Sender<()>>>,
-}
-
 fn address_of(replica: u64) -> String {
     format!("app-{replica}.app:8080")
 }
 
-fn start_replica(world: &World, number: u64, ledger: &Shared<Ledger>, has_bug: bool) -> Replica {
-    let (ledger, sigterm) = (Arc::clone(ledger), Shared::default());
+fn start_replica(world: &World, number: u64, ledger: &Shared<Ledger>, has_bug: bool) {
+    let ledger = Arc::clone(ledger);
     let app = App {
         dir: "data".into(),
         address: address_of(number),
@@ -50,17 +45,14 @@ fn start_replica(world: &World, number: u64, ledger: &Shared<Ledger>, has_bug: b
         runner: Arc::new(move |name, _| _ = ledger.lock().unwrap().ran.insert(name.to_owned())),
         has_bug,
     };
-    let slot = Arc::clone(&sigterm);
-    let host = world.host(&format!("app-{number}.app"), move |_| {
-        let (app, (sender, shutdown)) = (app.clone(), oneshot::channel());
-        *slot.lock().unwrap() = Some(sender);
+    world.host(&format!("app-{number}.app"), move |_| {
+        let app = app.clone();
         async move {
             let listener = net::listen(8080)?;
             let serve = |routes| drop(tokio::spawn(axum::serve(listener, routes).into_future()));
-            service::run(app, serve, async { _ = shutdown.await }).await
+            service::run(app, serve, shutdown_signal()?).await
         }
     });
-    Replica { host, sigterm }
 }
 
 async fn request(replica: u64, request: axum::http::request::Builder) -> Option<StatusCode> {
@@ -72,7 +64,10 @@ async fn request(replica: u64, request: axum::http::request::Builder) -> Option<
 
 /// Sends a job every 250 ms, until the ledger is closed.
 async fn call(ledger: Shared<Ledger>, mut rng: SeededRng) -> Result<(), BoxError> {
-    for number in (0..).take_while(|_| !ledger.lock().unwrap().is_closed) {
+    while !ledger.lock().unwrap().is_closed {
+        // The chaos restarts the caller too, so the ledger counts the jobs.
+        ledger.lock().unwrap().sent += 1;
+        let number = ledger.lock().unwrap().sent;
         let (ledger, name, replica) = (Arc::clone(&ledger), format!("job-{number}"), rng.below(3));
         tokio::spawn(async move {
             if request(replica, Request::put(format!("/jobs/{name}"))).await == Some(StatusCode::ACCEPTED) {
@@ -84,8 +79,8 @@ async fn call(ledger: Shared<Ledger>, mut rng: SeededRng) -> Result<(), BoxError
     Ok(())
 }
 
-/// Ends all faults, and waits until each replica is ready and has accepted a job.
-async fn heal(world: &World, replicas: &[Replica], round: u32) {
+/// Waits until each replica is ready and has accepted a job.
+async fn await_service(world: &World, round: u32) {
     let probe = world.host("probe", move |_| async move {
         for replica in 0..3 {
             let job = || Request::put(format!("/jobs/probe-{round}-{replica}"));
@@ -97,57 +92,32 @@ async fn heal(world: &World, replicas: &[Replica], round: u32) {
         }
         Ok::<_, BoxError>(())
     });
-    let deadline = world.now() + Duration::from_secs(60);
-    while probe.is_running() {
-        assert!(world.now() < deadline, "the service has not recovered");
-        for Replica { host, .. } in replicas {
-            host.resume();
-            host.rejoin();
-            if !host.is_running() {
-                host.restart();
-            }
-        }
-        world.sleep(Duration::from_millis(100)).await;
-    }
+    world.timeout(Duration::from_secs(60), probe.exited()).await.expect("the service is not available");
 }
 
 /// Returns a job that was accepted, and has never run.
-async fn lost_job(world: World, has_bug: bool, has_partitions: bool) -> Option<String> {
-    let (mut rng, ledger) = (SeededRng::seed_from_u64(world.seed()), Shared::<Ledger>::default());
-    let replicas: Vec<_> = (0..3).map(|number| start_replica(&world, number, &ledger, has_bug)).collect();
-    heal(&world, &replicas, 0).await;
-    let (calls, seed) = (Arc::clone(&ledger), rng.next_u64());
+async fn lost_job(world: World, has_bug: bool) -> Option<String> {
+    let ledger = Shared::<Ledger>::default();
+    (0..3).for_each(|number| start_replica(&world, number, &ledger, has_bug));
+    await_service(&world, 0).await;
+    let (calls, seed) = (Arc::clone(&ledger), world.seed());
     world.host("caller", move |_| call(Arc::clone(&calls), SeededRng::seed_from_u64(seed)));
-    for _ in 0..2 + rng.below(5) {
-        let [one, other] = [(); 2].map(|()| &replicas[rng.below(3) as usize]);
-        match rng.below(if has_partitions { 8 } else { 2 }) {
-            0 => one.host.restart(),
-            1 => drop(one.sigterm.lock().unwrap().take()),
-            2 => one.host.power_loss(),
-            3 => one.host.pause(),
-            4 => one.host.isolate(),
-            5 | 6 => one.host.partition(&other.host),
-            _ => one.host.rejoin(),
-        }
-        let longest = 100 << rng.below(8);
-        world.sleep(Duration::from_millis(rng.below(longest))).await;
-    }
+    world.chaos(Duration::from_secs(10)).await;
     ledger.lock().unwrap().is_closed = true;
-    let deadline = world.now() + Duration::from_secs(45);
-    for round in 1.. {
-        heal(&world, &replicas, round).await;
-        world.sleep(Duration::from_secs(1)).await;
+    await_service(&world, 1).await;
+    let missing = || {
         let ledger = ledger.lock().unwrap();
-        if ledger.accepted.is_subset(&ledger.ran) || world.now() > deadline {
-            break;
-        }
+        ledger.accepted.difference(&ledger.ran).next().cloned()
+    };
+    let deadline = world.now() + Duration::from_secs(45);
+    while missing().is_some() && world.now() < deadline {
+        world.sleep(Duration::from_secs(1)).await;
     }
-    let ledger = ledger.lock().unwrap();
-    ledger.accepted.difference(&ledger.ran).next().cloned()
+    missing()
 }
 
 async fn loses_no_job(world: World) {
-    assert_eq!(lost_job(world, false, true).await, None);
+    assert_eq!(lost_job(world, false).await, None);
 }
 
 #[test]
@@ -161,11 +131,10 @@ fn seed_replays_the_service_with_its_http() {
 }
 
 #[test]
-fn routing_bug_is_found_only_if_requests_are_cut_off_and_the_seed_replays() {
-    let run = |seed, has_partitions| {
+fn routing_bug_is_found_and_the_seed_replays() {
+    let run = |seed, has_bug| {
         let world = World::with(seed, WorldConfig::without_servers());
-        let (lost, hash) =
-            (world.run(lost_job(world.clone(), true, has_partitions)).unwrap(), world.trace_hash());
+        let (lost, hash) = (world.run(lost_job(world.clone(), has_bug)).unwrap(), world.trace_hash());
         world.end();
         lost.map(|job| (seed, job, hash))
     };
