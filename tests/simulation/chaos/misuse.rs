@@ -1,11 +1,14 @@
 //! No check passes in silence.
 
+use std::future::pending;
 use std::panic::catch_unwind;
 use std::time::Duration;
 
 use quorate::service::BoxError;
-use quorate::{Client, SeededRng, Time};
-use quorate_sim::{Failure, FaultKind, Plan, Sweep, Topology, World, WorldConfig, check};
+use quorate::{Client, SeededRng, Server, Time};
+use quorate_sim::{Failure, FaultKind, Plan, Sweep, Topology, World, WorldConfig, check, check_determinism};
+
+use super::report_of;
 
 fn run(config: WorldConfig, test: impl AsyncFnOnce(&World)) -> Result<(), Failure> {
     let world = World::with(1, config);
@@ -100,4 +103,85 @@ async fn world_in_a_tokio_test_has_working_channels_and_refuses_hosts() {
     let with_host =
         async |world: &World| world.worker("app", async |client| client.close().await).exited().await;
     assert_misused(run(WorldConfig::default(), with_host), "#[test]");
+}
+
+/// Starts one of three servers. `address_of` returns the address of each.
+fn start_server(world: &World, id: u64, has_seeds: bool, address_of: fn(u64) -> String) {
+    world.host(&format!("s{id}.app"), move |_| async move {
+        let builder = Server::builder("data").secret([7; 32]);
+        let builder = if has_seeds {
+            builder.address(address_of(id)).seeds((1..=3).map(address_of))
+        } else {
+            builder.members(id, (1..=3).map(|id| (id, address_of(id))))
+        };
+        let _server = builder.start().await?;
+        pending::<Result<(), BoxError>>().await
+    });
+}
+
+#[test]
+fn service_that_never_has_a_quorum_fails_whether_the_test_ends_or_waits() {
+    for (has_seeds, waits) in [(true, false), (false, true)] {
+        let test = async |world: &World| {
+            (1..=3).for_each(|id| start_server(world, id, has_seeds, |id| format!("127.0.0.1:710{id}")));
+            world.chaos(Duration::from_secs(1)).await;
+            if waits {
+                world.leading_host().await;
+            }
+        };
+        assert_misused(run(WorldConfig::without_servers(), test), "s3.app has ever served");
+    }
+}
+
+#[test]
+fn quorum_may_be_completed_after_the_chaos() {
+    let test = async |world: &World| {
+        let start = |id| start_server(world, id, true, |id| format!("s{id}.app:7100"));
+        (1..=2).for_each(start);
+        world.chaos(Duration::from_secs(1)).await;
+        start(3);
+        world.leading_host().await;
+    };
+    run(WorldConfig::without_servers(), test).unwrap();
+}
+
+#[test]
+fn code_that_cannot_run_on_a_host_is_reported_with_the_host_and_a_replacement() {
+    async fn work(mistake: &str) -> Result<(), BoxError> {
+        match mistake {
+            "thread" => tokio::task::spawn_blocking(|| ()).await?,
+            "socket" => drop(tokio::net::TcpListener::bind("127.0.0.1:0").await?),
+            "signal" => tokio::signal::ctrl_c().await?,
+            "block" => tokio::task::block_in_place(|| ()),
+            _ => loop {
+                tokio::task::yield_now().await;
+            },
+        }
+        Ok(())
+    }
+    for (mistake, host, advice) in [
+        ("thread", "shop has started a thread", "directly instead of with `spawn_blocking`"),
+        ("socket", "cannot run on shop", "`quorate_sim::net`"),
+        #[cfg(unix)]
+        ("signal", "cannot run on shop", "`shutdown_signal`"),
+        ("block", "cannot run on shop", "without `block_in_place`"),
+        ("loop", "time moving: shop", "a sleep"),
+    ] {
+        let test = async |world: World| world.worker("shop", move |_| work(mistake)).exited().await;
+        let Some(report) = report_of(mistake, || check(0..1, test)) else { continue };
+        assert!(report.contains(host) && report.contains(advice), "{report}");
+    }
+}
+
+#[test]
+fn divergence_of_a_worker_points_to_hash_tables() {
+    let work = async |client: Client| {
+        for number in std::collections::HashSet::<u8>::from_iter(0..20) {
+            client.create(format!("/{number}"), "").await?;
+        }
+        Ok::<_, BoxError>(())
+    };
+    let test = async |world: World| world.worker("shop", work).exited().await;
+    let failure = check_determinism(1, &WorldConfig::default(), test).unwrap_err();
+    assert!(failure.to_string().contains("`HashMap`"), "{failure}");
 }

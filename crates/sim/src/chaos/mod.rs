@@ -72,7 +72,8 @@ impl World {
     /// A [`Process`](crate::Process) is killed only if it has a [worker](crate::Process::spawn_worker) to start again. One without a
     /// task is spared unless it makes a call, so the test can keep a client for its last checks.
     ///
-    /// The world fails as [`Misused`](Failure::Misused) if it hits nothing, or if another chaos is running.
+    /// The world fails as [`Misused`](Failure::Misused) if it hits nothing, or if another chaos is running. It also fails if
+    /// hosts have started servers, and none of those has served by the end of the run, or a minute after the chaos.
     pub async fn chaos(&self, duration: Duration) {
         let misuse = if duration < POLL {
             NOTHING_HIT
@@ -116,6 +117,8 @@ impl World {
         }
         self.await_sessions(|| self.has_settled()).await;
         self.sleep(QUIET).await;
+        #[cfg(feature = "tokio-no-provider")]
+        self.demand_service();
         chaos.lock().is_running = false;
     }
 
@@ -256,6 +259,10 @@ impl World {
 
     /// Returns whether all servers serve, and the sessions are exactly those of the connected clients.
     fn has_settled(&self) -> bool {
+        #[cfg(feature = "tokio-no-provider")]
+        if !self.hosts_without_service().is_empty() {
+            return false;
+        }
         let (servers, timeline) = (self.running_servers(), self.inner().timeline.lock());
         let of_clients =
             timeline.clients.values().map(|client| client.session.filter(|_| client.is_connected));

@@ -140,6 +140,15 @@ impl EnsembleChecks {
         self.state.lock().domains.iter().all(|own| own == domain)
     }
 
+    pub(super) fn has_served(&self) -> bool {
+        self.checker.with_cluster(|cluster| !cluster.established_epochs.is_empty())
+    }
+
+    /// Returns whether the host with this name has data of the ensemble.
+    pub(super) fn has_host(&self, name: &str) -> bool {
+        self.state.lock().hosts.contains(name)
+    }
+
     /// Returns the status of each running server, with its host.
     pub(super) fn servers(&self) -> Vec<(Actor, Status)> {
         let status =

@@ -3,6 +3,7 @@
 mod checks;
 mod conditions;
 mod machine;
+mod misuse;
 mod network;
 mod pipe;
 mod quorum;
@@ -15,6 +16,7 @@ use std::fmt;
 use std::future::Future;
 use std::net::IpAddr;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
@@ -47,6 +49,8 @@ pub(crate) struct Hosts {
     watcher: Watcher,
     checks: AllChecks,
     all: Mutex<BTreeMap<Actor, Host>>,
+    /// Whether a chaos has ended before any server on a host has served.
+    must_serve: AtomicBool,
 }
 
 impl Hosts {
@@ -90,6 +94,7 @@ impl Hosts {
             checks.checker.finish(world.now());
             checks.report_to(world);
         }
+        world.check_service();
     }
 
     /// Adds what the checks of all ensembles have counted.

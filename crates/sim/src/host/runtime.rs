@@ -22,7 +22,7 @@ use quorate::types::Time;
 
 use crate::report::timeline::{EntryKind, Timeline};
 use crate::report::{IN_RUNTIME_ADVICE, panics};
-use crate::{Actor, Executor, Failure, World, WorldConfig};
+use crate::{Actor, Executor, ExecutorLimits, Failure, World, WorldConfig};
 
 /// A flag whose setting wakes a task.
 #[derive(Default)]
@@ -85,9 +85,12 @@ impl HostRuntime {
         let (parks, starts) = (Arc::clone(&idle), Arc::clone(&has_started_thread));
         let mut builder = Builder::new_current_thread();
         builder.enable_time().start_paused(true);
-        builder
-            .on_thread_park(move || parks.set())
-            .on_thread_start(move || starts.store(true, Ordering::Relaxed));
+        builder.on_thread_park(move || parks.set());
+        // Unlike the hook for the start of a thread, this one runs on the host's own thread, so the failure replays.
+        builder.thread_name_fn(move || {
+            starts.store(true, Ordering::Relaxed);
+            "simulated-host".to_owned()
+        });
         // Drawn in either case, so that the flag does not change the rest of a run.
         let _seed = world.fork_rng().next_u64();
         #[cfg(tokio_unstable)]
@@ -117,11 +120,17 @@ impl HostRuntime {
         main: impl Future<Output = T> + Send + 'static,
         tick: Duration,
     ) -> Result<T, Failure> {
-        let mut main = self.runtime.spawn(main);
+        let mut main = self.runtime.spawn(unless_spinning(main, self.executor.clone()));
         loop {
             self.run_until_idle()?;
             if let Some(Ok(result)) = (&mut main).now_or_never() {
-                return Ok(result);
+                return result.ok_or_else(|| Failure::Stalled {
+                    at: self.executor.now(),
+                    who: format!(
+                        "{} yields in a loop. Let it wait for a watch, a channel or a sleep",
+                        self.name()
+                    ),
+                });
             }
             select(pin!(self.pump.take()), self.executor.sleep(tick)).await;
         }
@@ -148,11 +157,55 @@ impl HostRuntime {
         match panics.into_iter().next() {
             Some(what) => {
                 self.timeline.add(self.actor, EntryKind::Notice, || "panics".to_owned());
-                Err(Failure::Panicked { at, what })
+                Err(Failure::Panicked { at, what: explain_panic(&self.name(), what) })
             }
-            None if self.has_started_thread.load(Ordering::Relaxed) => Err(Failure::ForeignWake),
+            None if self.has_started_thread.load(Ordering::Relaxed) => {
+                self.timeline.lock().started_thread = Some(self.actor);
+                Err(Failure::ForeignWake)
+            }
             None => Ok(()),
         }
+    }
+
+    fn name(&self) -> String {
+        self.timeline.lock().name(self.actor)
+    }
+}
+
+/// Returns the result of `main`, or `None` if it is polled too often while time stands still. The executor cannot see that, because
+/// the runtime never returns to it. Tokio has no stable hook to count the polls of the tasks that `main` spawns.
+async fn unless_spinning<T>(main: impl Future<Output = T>, executor: Executor) -> Option<T> {
+    let mut main = pin!(main);
+    let mut instant = executor.now();
+    let mut polls = 0;
+    poll_fn(|context| {
+        if executor.now() > instant {
+            instant = executor.now();
+            polls = 0;
+        }
+        polls += 1;
+        if polls > ExecutorLimits::default().polls_per_instant {
+            return Poll::Ready(None);
+        }
+        main.as_mut().poll(context).map(Some)
+    })
+    .await
+}
+
+/// Parts of tokio's panic messages, each with its advice.
+const UNSUPPORTED: [(&str, &str); 2] = [
+    (
+        "IO is disabled",
+        "a host has no real I/O. Use `quorate_sim::net` instead of `tokio::net`, and `shutdown_signal` instead of `tokio::signal`",
+    ),
+    ("can call blocking only", "a host has one thread. Call the function without `block_in_place`"),
+];
+
+/// Adds advice to the message of a panic, if tokio has refused something that hosts lack.
+fn explain_panic(host: &str, message: String) -> String {
+    match UNSUPPORTED.iter().find(|(symptom, _)| message.contains(symptom)) {
+        Some((_, advice)) => format!("{message}\nThis code cannot run on {host}: {advice}."),
+        None => message,
     }
 }
 

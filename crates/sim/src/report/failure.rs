@@ -7,7 +7,11 @@ use quorate::types::Time;
 
 use super::calls::shape_of;
 
-/// What to do if a world with hosts does not replay.
+/// What to do if a world does not replay.
+pub(crate) const DIVERGENCE_ADVICE: &str = "Look for the order of a `HashMap` or `HashSet`, real time, threads, random numbers, \
+    `select!`, and state that outlives a run";
+
+/// What else to do if a world with hosts does not replay.
 pub(crate) const REPLAY_ADVICE: &str = "In a host, `select!` without `biased` and `tokio::sync::watch` choose at random. To let the \
     seed decide, set RUSTFLAGS=\"--cfg tokio_unstable\"";
 
@@ -81,10 +85,16 @@ pub enum Failure {
     },
     /// A task was woken from another thread, whose behaviour cannot be replayed. Use the clock of the world, and spawn tasks on the world
     /// instead of on threads or another runtime.
-    #[error("a task was woken from another thread; use only the clock and the tasks of the world")]
+    #[error(
+        "a task was woken from another thread; use only the clock and the tasks of the world. On a host, call a function \
+        directly instead of with `spawn_blocking`, keep data in memory instead of using `tokio::fs`, and use `quorate_sim::net` \
+        instead of `tokio::net`"
+    )]
     ForeignWake,
     /// Two runs with the same seed were different: the test is not deterministic.
-    #[error("two runs from seed {seed} differ: trace hashes {first:016x} and {second:016x}")]
+    #[error(
+        "two runs from seed {seed} differ: trace hashes {first:016x} and {second:016x}. {DIVERGENCE_ADVICE}"
+    )]
     Diverged {
         /// The seed.
         seed: u64,
@@ -93,8 +103,8 @@ pub enum Failure {
         /// The trace hash of the second run.
         second: u64,
     },
-    /// Two runs with the same seed were different, and tokio's own random choices may be the cause.
-    #[error("two runs from seed {seed} differ. {REPLAY_ADVICE}")]
+    /// Two runs with the same seed were different, and tokio's own random choices are one possible cause.
+    #[error("two runs from seed {seed} differ. {DIVERGENCE_ADVICE}. {REPLAY_ADVICE}")]
     #[non_exhaustive]
     DivergedInHost {
         /// The seed.

@@ -15,7 +15,7 @@ pub use case::{Case, Mode, ParseCaseError};
 pub use failure::Failure;
 #[cfg(feature = "tokio-no-provider")]
 pub(crate) use failure::IN_RUNTIME_ADVICE;
-pub(crate) use failure::{REPLAY_ADVICE, advice_for_machines};
+pub(crate) use failure::{DIVERGENCE_ADVICE, REPLAY_ADVICE, advice_for_machines};
 pub(crate) use logs::LogRecorder;
 pub(crate) use narrative::narrate;
 pub use page::Page;

@@ -30,6 +30,8 @@ pub(crate) struct TimelineState {
     pub(crate) names: BTreeMap<Actor, Arc<str>>,
     /// The process whose code runs now.
     pub(crate) running: Option<Actor>,
+    /// The host that has failed the world by starting a thread. The failure has no field for it.
+    pub(crate) started_thread: Option<Actor>,
     pub(crate) clients: BTreeMap<u64, ClientView>,
     /// The sessions that the quorum still has.
     pub(crate) sessions: BTreeMap<SessionId, SessionView>,

@@ -7,7 +7,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use futures::future::LocalBoxFuture;
 
 use crate::chaos::{Strike, shrink};
-use crate::report::{LogRecorder, REPLAY_ADVICE, narrate, panics};
+use crate::report::{DIVERGENCE_ADVICE, LogRecorder, REPLAY_ADVICE, narrate, panics};
 use crate::{Failure, KeptEvents, Page, World, WorldConfig};
 
 /// How many events of the servers are printed for a violated invariant.
@@ -65,8 +65,7 @@ impl Trial<'_, '_> {
         let (again, mut notes) = (alike(self.run_as(Some(Replay::default()))), String::new());
         if again.as_ref().is_none_or(|again| again.hash != first.hash) {
             let second = if again.is_some() { "differs" } else { "does not fail in this way" };
-            notes += &format!("This seed does not replay: a second run {second}. ");
-            notes += "Look for real time, threads, random numbers, `select!`, the order of a `HashMap`, and state that outlives a run.\n";
+            notes += &format!("This seed does not replay: a second run {second}. {DIVERGENCE_ADVICE}.\n");
             notes.extend(first.may_not_replay.then(|| format!("{REPLAY_ADVICE}.\n")));
         }
         let (mut best, mut polls) = (again.unwrap_or(first), 0);
