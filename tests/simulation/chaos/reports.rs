@@ -3,7 +3,7 @@
 use std::cell::Cell;
 use std::time::Duration;
 
-use quorate::recipes::Lock;
+use quorate::recipes::{Lock, Queue};
 use quorate::service::BoxError;
 use quorate::{Client, Server};
 use quorate_sim::{Actor, KeptEvents, Page, World, WorldConfig, check, check_with};
@@ -26,6 +26,44 @@ fn report_of_a_hang_has_the_awaited_node_and_the_log_as_text() {
     assert!(report.contains("shop awaits a change of /orders/"), "{report}");
     assert!(report.contains(r"s  shop  INFO books\n\u{1b}[2J order=7"), "{report}");
     assert!(!report.contains("not replay"), "{report}");
+}
+
+#[test]
+fn report_of_a_busy_queue_has_the_calls_at_the_fault_and_folds_the_routine() {
+    async fn produce(client: Client) -> Result<(), BoxError> {
+        let queue = Queue::new(&client, "/orders")?;
+        for order in 0..100 {
+            queue.put(order.to_string()).await?;
+            tokio::time::sleep(Duration::from_millis(400)).await;
+        }
+        Ok(())
+    }
+    /// Bills an order again if it is interrupted before `done`.
+    async fn consume(client: Client) -> Result<(), BoxError> {
+        let mut consumer = Queue::new(&client, "/orders")?.consumer();
+        loop {
+            let order = consumer.take().await?;
+            client.create(format!("/bill-{}", order.data().escape_ascii()), "").await?;
+            tokio::time::sleep(Duration::from_millis(50)).await;
+            order.done().await?;
+        }
+    }
+    let test = async |world: World| {
+        world.worker("shop", produce);
+        let first = world.worker("till-1", consume);
+        world.client().exists("/bill-5").watch().await.unwrap().watch.await.unwrap();
+        first.pause();
+        for name in ["till-2", "till-3", "till-4"] {
+            world.worker(name, consume);
+        }
+        world.sleep(Duration::from_secs(20)).await;
+    };
+    let Some(report) = report_of("queue", || check(0..1, test)) else { return };
+    println!("{report}");
+    assert!(report.contains("till-1  create /bill-5 "));
+    assert!(report.contains(r#"create /bill-5 "" -> NodeExists"#));
+    assert!(report.matches("  shop  ").count() <= 5);
+    assert!(!report.contains("create /zookeeper") && !report.contains("fires: Created /orders/entries/"));
 }
 
 #[test]
@@ -63,6 +101,7 @@ fn page_of_hosts_has_their_names_calls_messages_faults_and_notes() {
     for text in [" on a.app", "put /<b>", "b.app: crash", "the test ends"] {
         assert!(page.to_string().contains(text), "{text}");
     }
+    assert!(page["replay"].as_str().unwrap().starts_with("QUORATE_SEED=1 cargo test"));
     let list = |name: &str| page[name].as_array().unwrap();
     assert!(list("messages").iter().any(|message| message[3].as_i64() > message[2].as_i64()));
     assert!(list("states").iter().rev().take(3).all(|state| state[2] == 4), "all three are down");

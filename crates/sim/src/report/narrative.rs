@@ -5,12 +5,19 @@ use std::time::Duration;
 
 use quorate::types::Time;
 
+use super::calls::shape_of;
 use super::timeline::{Entry, EntryKind, TimelineState};
 use crate::Actor;
 
 /// How many entries of each process are shown on either side of a fault, and at the end.
 const AROUND: usize = 4;
 const LAST: usize = 8;
+
+/// The same for the routine of a bystander: a process that is not the victim of the fault, or not the last to act.
+const OF_BYSTANDER: usize = 2;
+
+/// Entries are routine if this many of them differ only in their numbers.
+const ROUTINE: usize = 8;
 
 /// How many of the latest faults, and of the latest entries about sessions, are shown.
 const MILESTONES: usize = 16;
@@ -19,10 +26,15 @@ const MILESTONES: usize = 16;
 const LONG: Duration = Duration::from_millis(20);
 
 pub(crate) fn narrate(timeline: &TimelineState) -> String {
-    let entries = timeline.entries();
-    let (shown, mut lines, mut omitted) = (choose(&entries), Vec::new(), 0);
+    let mut entries = timeline.entries();
+    let routine = routine(&entries);
+    entries.retain(|entry| !is_bookkeeping(entry, &routine));
+    let (shown, mut lines, mut omitted) = (choose(&entries, &routine), Vec::new(), 0);
     let width =
         entries.iter().map(|entry| timeline.name(entry.actor).chars().count()).max().unwrap_or(0).min(40);
+    if let Some(host) = timeline.started_thread {
+        lines.push(format!("{} has started a thread", timeline.name(host)));
+    }
     for entry in &entries {
         if !shown.contains(&entry.number) {
             omitted += 1;
@@ -43,22 +55,55 @@ pub(crate) fn narrate(timeline: &TimelineState) -> String {
     lines.iter().map(|line| without_controls(line) + "\n").collect()
 }
 
+/// Returns the numbers of the calls and notices that are repeated throughout the run.
+fn routine(entries: &[Entry]) -> BTreeSet<u64> {
+    let mut by_shape = BTreeMap::<String, Vec<u64>>::new();
+    for entry in entries {
+        if matches!(entry.kind, EntryKind::Call | EntryKind::FailedCall | EntryKind::Notice) {
+            by_shape.entry(shape_of(&entry.text)).or_default().push(entry.number);
+        }
+    }
+    by_shape.into_values().filter(|alike| alike.len() >= ROUTINE).flatten().collect()
+}
+
+/// Returns whether an entry would only displace the user's calls: a routine notice, or a step in the line of a recipe's contenders.
+fn is_bookkeeping(entry: &Entry, routine: &BTreeSet<u64>) -> bool {
+    let is_about_line = entry.text.contains(" /zookeeper/turns");
+    match entry.kind {
+        EntryKind::Call | EntryKind::FailedCall => is_about_line,
+        EntryKind::Notice => is_about_line || routine.contains(&entry.number),
+        _ => false,
+    }
+}
+
 /// Returns the numbers of the entries to show.
-fn choose(entries: &[Entry]) -> BTreeSet<u64> {
+fn choose(entries: &[Entry], routine: &BTreeSet<u64>) -> BTreeSet<u64> {
     let latest = |is: fn(&&Entry) -> bool| entries.iter().rev().filter(is).take(MILESTONES);
     let faults = latest(|entry| matches!(entry.kind, EntryKind::Fault | EntryKind::TracedFault));
     let sessions = latest(|entry| entry.kind == EntryKind::Session);
     let mut shown: BTreeSet<_> = faults.clone().chain(sessions).map(|entry| entry.number).collect();
-    let moments: Vec<_> =
-        faults.take(3).flat_map(|fault| [Some(fault.began), fault.ended]).flatten().collect();
     let mut by_process = BTreeMap::<Actor, Vec<&Entry>>::new();
     for entry in entries.iter().filter(|entry| !shown.contains(&entry.number)) {
         by_process.entry(entry.actor).or_default().push(entry);
     }
-    for own in by_process.values() {
-        let places = moments.iter().map(|moment| own.partition_point(|entry| entry.began <= *moment));
-        let near = places.flat_map(|at| own.iter().take(at + AROUND).skip(at.saturating_sub(AROUND)));
-        shown.extend(near.chain(own.iter().rev().take(LAST)).map(|entry| entry.number));
+    for (process, own) in &by_process {
+        let mut show = |near: Vec<&&Entry>, with_routine: usize| {
+            for (distance, entry) in near.into_iter().enumerate() {
+                if distance < with_routine || !routine.contains(&entry.number) {
+                    shown.insert(entry.number);
+                }
+            }
+        };
+        for fault in faults.clone().take(3) {
+            let is_victim = fault.actor == *process;
+            for moment in [Some(fault.began), fault.ended].into_iter().flatten() {
+                let (before, after) = own.split_at(own.partition_point(|entry| entry.began <= moment));
+                show(before.iter().rev().take(AROUND).collect(), if is_victim { AROUND } else { 0 });
+                show(after.iter().take(AROUND).collect(), if is_victim { AROUND } else { OF_BYSTANDER });
+            }
+        }
+        let is_last = entries.last().is_some_and(|entry| entry.actor == *process);
+        show(own.iter().rev().take(LAST).collect(), if is_last { LAST } else { OF_BYSTANDER });
     }
     shown
 }

@@ -71,7 +71,11 @@ impl Page {
             title: format!("seed {seed}"),
             facts,
             failure: failure.cloned(),
-            replay: format!("run the test again with seed {seed}"),
+            replay: match std::thread::current().name() {
+                // The test harness names each thread after its test.
+                Some(test) if test != "main" => format!("QUORATE_SEED={seed} cargo test {test}"),
+                _ => format!("QUORATE_SEED={seed} cargo test"),
+            },
             case: None,
             servers,
             events: world.trace().events(),
