@@ -1,7 +1,8 @@
 #!/usr/bin/env bash
 # Checks that the crates work outside this repository, with the newest dependencies. Run it before a release, on a commit.
 #
-#   scripts/packages.sh
+#   scripts/packages.sh               checks everything
+#   scripts/packages.sh first-test    only builds and runs the first test of the guide, from nothing, and prints its times
 #
 # A new project runs the example `replicas`: once with the crates from a git URL, and once with those of `cargo package`. The
 # packages must build without warnings, pass their doc tests, and have their licences and a README whose links work.
@@ -12,6 +13,41 @@ root=$PWD
 crates=(quorate quorate-admin quorate-server quorate-sim quorate-zookeeper)
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
+
+# block LANGUAGE PAGE: prints the first block of code in that language on a page.
+block() {
+    awk -v start="^\`\`\`$1" 'inside && /^```/ { exit } inside; $0 ~ start { inside = 1 }' "$root/$2"
+}
+
+# Follows the guide in a new project, with no settings but those of the guide.
+first_test() (
+    setup=docs/guide/setup.md testing=docs/guide/testing-your-service.md
+    unset CARGO_TARGET_DIR CARGO_INCREMENTAL RUSTFLAGS "${!CARGO_PROFILE_@}" "${!QUORATE_@}"
+    cd "$work"
+    ln -s "$root" quorate
+    eval "$(block sh "$setup")"
+    block toml "$testing" >>Cargo.toml
+    [[ $(<Cargo.toml) == *"$(block toml "$setup")"* ]] || { echo "the two pages give different settings" >&2; exit 1; }
+    mkdir tests
+    { block rust "$testing" | sed 's/^quorate_sim::check/#[test] fn stays_registered() { &/'; echo '}'; } >tests/quorum.rs
+
+    TIMEFORMAT='from nothing to the result: %U s user, %S s system'
+    time cargo test >test.log 2>&1 || true
+    cat test.log
+    grep -qx 'api-1 runs, but is not registered' test.log
+    grep -q 'FAULT' test.log
+
+    sed -i.old 's/10.0.0.1:80/10.0.0.2:80/' tests/quorum.rs
+    TIMEFORMAT='the build after an edit: %U s user, %S s system'
+    time cargo test --no-run
+)
+
+case ${1-} in
+    first-test) first_test; exit ;;
+    '') first_test ;;
+    *) echo "usage: scripts/packages.sh [first-test]" >&2; exit 2 ;;
+esac
+
 export CARGO_TARGET_DIR=$root/target/packages CARGO_PROFILE_DEV_DEBUG=false CARGO_INCREMENTAL=0
 
 # project DIR SOURCE…: creates a project with the example. SOURCE are the flags for `cargo add`; NAME in them stands for the crate.
