@@ -37,7 +37,8 @@ const MAX_KEPT_LEN: usize = 128 << 20;
 /// gives a wrong one, and the incomplete frames take at most 128 MiB. Nothing is sent again, so the inner transport should queue
 /// all fragments of a frame of 16 MiB, and seldom lose one.
 ///
-/// Short frames pass unchanged. So you can add this to a running ensemble, one server after the other.
+/// Short frames pass unchanged, but a server without this wrapper cannot read fragments. So you can add it to a running ensemble,
+/// one server after the other, only while no frame is too long.
 #[derive(Debug)]
 pub struct Fragmenting<T> {
     inner: T,
