@@ -8,7 +8,7 @@ use quorate::service::BoxError;
 use quorate::{Client, SeededRng, Server, Time};
 use quorate_sim::{Failure, FaultKind, Plan, Sweep, Topology, World, WorldConfig, check, check_determinism};
 
-use super::report_of;
+use super::child::report_of;
 
 fn run(config: WorldConfig, test: impl AsyncFnOnce(&World)) -> Result<(), Failure> {
     let world = World::with(1, config);

@@ -9,7 +9,7 @@ use quorate::{Client, Server};
 use quorate_sim::{Actor, KeptEvents, Page, World, WorldConfig, check, check_with};
 use serde_json::Value;
 
-use super::report_of;
+use super::child::report_of;
 
 #[test]
 fn report_of_a_hang_has_the_awaited_node_and_the_log_as_text() {

@@ -10,6 +10,8 @@ use quorate::service::BoxError;
 use quorate::{Client, SeededRng, Server, Zxid};
 use quorate_sim::{World, WorldConfig, check_with};
 
+use super::child::report_of;
+
 const CHAOS: Duration = Duration::from_secs(10);
 
 /// The initial value of `/a`. Those of `/b` and `/n` are 0.
@@ -138,4 +140,13 @@ pub(super) fn check(seeds: u64, app: App, home: Home, has_bug: bool) {
         world.sleep(Duration::from_millis(500)).await;
         stage.once(app.check).await;
     });
+}
+
+/// Asserts that the chaos finds the bug of `app` within 100 seeds, and shrinks its faults. Prints the report.
+pub(super) fn assert_found(app: App, home: Home) {
+    let Some(report) = report_of("bug", || check(100, app, home, true)) else { return };
+    println!("{report}");
+    let headline = report.lines().find(|line| line.starts_with("seed ")).unwrap();
+    assert!(headline.contains("apps.rs"), "{headline}");
+    assert!(report.matches("FAULT").count() <= 3);
 }
