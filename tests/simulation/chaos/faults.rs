@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use quorate::service::{BoxError, shutdown_signal};
-use quorate::{Client, Time};
+use quorate::{Client, Server, Time};
 use quorate_sim::{KeptEvents, Page, World, WorldConfig, check, check_with, net};
 
 const CHAOS: Duration = Duration::from_secs(10);
@@ -58,6 +58,21 @@ fn only_hosts_that_have_had_a_connection_are_cut_apart() {
     world.end();
     assert!(page.contains("left: is cut off from right") || page.contains("right: is cut off from left"));
     assert!(!page.contains("from loner") && !page.contains("loner: is cut off from"));
+}
+
+#[test]
+fn chaos_waits_for_a_restarted_host_that_is_slow_to_start_its_server() {
+    check_with(0..6, &WorldConfig::without_servers(), async |world: World| {
+        world.host("app", async |_| {
+            tokio::time::sleep(Duration::from_secs(5)).await;
+            let _server =
+                Server::builder("data").members(1, [(1, "app:7100")]).secret([7; 32]).start().await?;
+            pending::<Result<(), BoxError>>().await
+        });
+        world.leading_host().await;
+        world.chaos(CHAOS).await;
+        assert!(world.timeout(Duration::ZERO, world.leading_host()).await.is_some());
+    });
 }
 
 #[test]

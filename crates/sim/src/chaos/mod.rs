@@ -91,6 +91,7 @@ impl World {
     async fn run_chaos(self, duration: Duration, caller: Weak<()>) {
         let (chaos, began) = (&self.inner().chaos, self.now());
         chaos.lock().round += 1;
+        chaos.lock().with_server.clear();
         let round = chaos.lock().round;
         if chaos.lock().ends_trace {
             self.trace().keep_nothing();
@@ -208,6 +209,9 @@ impl World {
         if strike.expires {
             chaos.lock().spared = Some(self.running_servers().into_keys().collect());
         }
+        if self.running_servers().contains_key(&actor) {
+            chaos.lock().with_server.insert(actor);
+        }
         chaos.lock().victims.insert(actor);
         chaos.lock().paused.extend((strike.effect == Effect::Pause).then_some(actor));
         if strike.effect == Effect::Shutdown {
@@ -263,7 +267,12 @@ impl World {
         if !self.hosts_without_service().is_empty() {
             return false;
         }
-        let (servers, timeline) = (self.running_servers(), self.inner().timeline.lock());
+        let servers = self.running_servers();
+        let is_starting = |actor: &Actor| !servers.contains_key(actor) && Victim::of(self, *actor).is_some();
+        if self.inner().chaos.lock().with_server.iter().any(is_starting) {
+            return false;
+        }
+        let timeline = self.inner().timeline.lock();
         let of_clients =
             timeline.clients.values().map(|client| client.session.filter(|_| client.is_connected));
         servers.values().all(|status| status.serving)

@@ -37,6 +37,8 @@ pub(crate) struct ChaosState {
     pub(super) hits: Vec<(Strike, String)>,
     /// Those that have a fault now.
     pub(super) victims: BTreeSet<Actor>,
+    /// The victims of this round that ran a server. After a restart, a replica calls its seeds before it has a server again.
+    pub(super) with_server: BTreeSet<Actor>,
     /// The victims that are paused. Their clients stand still also for a caller outside the process.
     pub(super) paused: BTreeSet<Actor>,
     /// While a fault waits for an expiry: all that run a server. An election would renew the session.
