@@ -1,10 +1,12 @@
 //! What the chaos does to correct code, and for how long.
 
 use std::future::pending;
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use futures::future::select;
 use quorate::service::{BoxError, shutdown_signal};
 use quorate::{Client, Server, Time};
 use quorate_sim::{KeptEvents, Page, World, WorldConfig, check, check_with, net};
@@ -19,7 +21,7 @@ async fn idle(_: Client) -> Result<(), BoxError> {
 fn worker_starts_again_after_sigterm_however_it_reacts() {
     let config = WorldConfig { time_limit: Duration::from_secs(3_600), ..WorldConfig::default() };
     check_with(0..1, &config, async |world: World| {
-        let workers = ["returns", "fails", "hangs"].map(|reaction| {
+        let workers = ["returns", "fails", "flushes", "hangs"].map(|reaction| {
             let was_signalled = Arc::new(AtomicBool::new(false));
             let shared = Arc::clone(&was_signalled);
             let host = world.worker(reaction, move |_| {
@@ -30,6 +32,7 @@ fn worker_starts_again_after_sigterm_however_it_reacts() {
                     match reaction {
                         "returns" => Ok(()),
                         "fails" => Err(BoxError::from("interrupted")),
+                        "flushes" => Ok(tokio::task::spawn_blocking(|| ()).await?),
                         _ => pending().await,
                     }
                 }
@@ -82,6 +85,23 @@ fn faults_after_an_expiry_do_not_use_up_the_time_limit() {
         (0..3).for_each(|_| world.process().spawn_worker(idle));
         world.chaos(CHAOS).await;
         world.sometimes("the chaos outlasts the limit", world.now().since(Time::ZERO) > config.time_limit);
+    });
+}
+
+#[test]
+fn client_of_the_test_is_spared_after_the_duration() {
+    check(0..10, async |world: World| {
+        (0..3).for_each(|_| world.process().spawn_worker(idle));
+        let chaos = pin!(world.chaos(CHAOS));
+        let last_checks = pin!(async {
+            world.sleep(CHAOS).await;
+            let client = world.client();
+            loop {
+                client.put("/checked", "").await.unwrap();
+                world.sleep(Duration::from_millis(200)).await;
+            }
+        });
+        select(chaos, last_checks).await;
     });
 }
 

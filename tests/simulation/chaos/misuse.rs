@@ -153,6 +153,7 @@ fn code_that_cannot_run_on_a_host_is_reported_with_the_host_and_a_replacement() 
             "socket" => drop(tokio::net::TcpListener::bind("127.0.0.1:0").await?),
             "signal" => tokio::signal::ctrl_c().await?,
             "block" => tokio::task::block_in_place(|| ()),
+            "exit" => std::process::exit(0),
             _ => loop {
                 tokio::task::yield_now().await;
             },
@@ -165,6 +166,8 @@ fn code_that_cannot_run_on_a_host_is_reported_with_the_host_and_a_replacement() 
         #[cfg(unix)]
         ("signal", "cannot run on shop", "`shutdown_signal`"),
         ("block", "cannot run on shop", "without `block_in_place`"),
+        #[cfg(all(target_os = "linux", target_env = "gnu"))]
+        ("exit", "shop has called", "return from its `main`"),
         ("loop", "time moving: shop", "a sleep"),
     ] {
         let test = async |world: World| world.worker("shop", move |_| work(mistake)).exited().await;

@@ -26,6 +26,7 @@ use quorate::types::{SeededRng, Time};
 
 use crate::report::timeline::EntryKind;
 use crate::{Actor, Failure, World};
+use state::Aftershocks;
 use strike::{Effect, Moment};
 use victim::Victim;
 
@@ -64,7 +65,8 @@ impl World {
     /// once it has exited, or is killed after 30 s.
     ///
     /// Sessions often expire only after `duration`. Up to two such expiries are followed by two more seconds of faults, which hit
-    /// the recovery. The time that this adds does not count towards [`time_limit`](crate::WorldConfig::time_limit).
+    /// the recovery. They spare processes without a worker, such as those of the test's own clients.
+    /// The time that this adds does not count towards [`time_limit`](crate::WorldConfig::time_limit).
     ///
     /// It returns once all clients are connected, and the sessions of killed processes have expired. That can be some session
     /// timeouts after `duration`.
@@ -103,7 +105,9 @@ impl World {
                 Some(last) if last.after >= duration => last.after + AFTERSHOCKS,
                 _ => duration,
             };
-            chaos.lock().overtime += end.saturating_sub(duration);
+            if end > duration {
+                self.allow_overtime(end - duration);
+            }
             self.inject_all(began, script, end).await;
         } else {
             let longest = duration.min(self.inner().config.time_limit);
@@ -139,13 +143,32 @@ impl World {
             {
                 return;
             }
-            chaos.lock().overtime += length;
+            self.allow_overtime(length);
+            let mut targets = chaos.lock().at_work.clone();
+            targets.retain(
+                |actor| !matches!(Victim::of(self, *actor), Some(Victim::Process(it)) if !it.has_worker()),
+            );
+            targets.extend(self.servers().iter().map(|server| Actor::Server(server.id())));
+            chaos.lock().aftershocks = Some(Aftershocks { caller: caller.clone(), targets });
             let expiry = self.now().since(began);
             // The world's own generator must yield the same numbers in a run that follows a script.
             let mut rng = SeededRng::seed_from_u64(self.seed().rotate_left(32) ^ self.now().as_micros());
             let strikes = Strike::draw_aftershocks(&mut rng, round, expiry, length);
             self.inject_all(began, strikes, expiry + length).await;
+            chaos.lock().aftershocks = None;
         }
+    }
+
+    /// Extends the time limit by `length`, by a fault that lasts until an expiry, and by the wait for the last sessions.
+    fn allow_overtime(&self, length: Duration) {
+        let recovery = 2 * self.longest_expiry();
+        self.inner().chaos.lock().overtime += length + recovery;
+    }
+
+    /// Returns how long a session can take to expire.
+    fn longest_expiry(&self) -> Duration {
+        let longest = self.inner().timeline.lock().sessions.values().map(|session| session.timeout).max();
+        longest.unwrap_or_default() + RECOVERY
     }
 
     /// Injects each fault when it is due, or when it meets its call. Returns at `end`, counted from the start.
@@ -244,6 +267,10 @@ impl World {
     async fn await_exit(&self, host: Actor) {
         let deadline = self.now() + GRACE_PERIOD;
         while let Some(victim) = Victim::of(self, host) {
+            // The test itself may have started the next process.
+            if !self.inner().chaos.lock().stopping.contains(&host) {
+                return;
+            }
             if self.now() >= deadline {
                 return victim.inject(self, Effect::Crash);
             }
@@ -254,8 +281,7 @@ impl World {
 
     /// Waits for `condition`, at most for as long as a session can take to expire. The test's own faults may prevent it.
     async fn await_sessions(&self, mut condition: impl FnMut() -> bool) {
-        let longest = self.inner().timeline.lock().sessions.values().map(|session| session.timeout).max();
-        let deadline = self.now() + longest.unwrap_or_default() + RECOVERY;
+        let deadline = self.now() + self.longest_expiry();
         while !condition() && self.now() < deadline {
             select(self.inner().timeline.next_expiry(), self.sleep(POLL)).await;
         }

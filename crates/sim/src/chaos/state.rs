@@ -1,7 +1,7 @@
 //! What a running chaos shares with the clients.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
@@ -43,8 +43,18 @@ pub(crate) struct ChaosState {
     pub(super) paused: BTreeSet<Actor>,
     /// While a fault waits for an expiry: all that run a server. An election would renew the session.
     pub(super) spared: Option<BTreeSet<Actor>>,
+    pub(super) aftershocks: Option<Aftershocks>,
     /// The tasks that wait for `hits` or `paused` to change.
     waiting: Vec<Waker>,
+}
+
+/// The limits of the faults that strike after the duration. By then, the test may have begun its last checks.
+#[derive(Debug)]
+pub(super) struct Aftershocks {
+    /// Lives while the test awaits the chaos.
+    pub(super) caller: Weak<()>,
+    /// The servers, the hosts, and the processes that have a worker.
+    pub(super) targets: BTreeSet<Actor>,
 }
 
 impl Chaos {
@@ -101,7 +111,10 @@ impl Chaos {
 
 impl ChaosState {
     pub(super) fn may_strike(&self, actor: Actor) -> bool {
-        !self.victims.contains(&actor) && !self.spared.as_ref().is_some_and(|spared| spared.contains(&actor))
+        let allows = |late: &Aftershocks| late.caller.strong_count() > 0 && late.targets.contains(&actor);
+        self.aftershocks.as_ref().is_none_or(allows)
+            && !self.victims.contains(&actor)
+            && !self.spared.as_ref().is_some_and(|spared| spared.contains(&actor))
     }
 
     pub(super) fn lets_run(&self, process: Actor) -> bool {
@@ -111,7 +124,6 @@ impl ChaosState {
     pub(super) fn release(&mut self, victim: Actor) {
         self.victims.remove(&victim);
         self.paused.remove(&victim);
-        self.stopping.remove(&victim);
         self.wake();
     }
 

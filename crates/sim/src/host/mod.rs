@@ -2,6 +2,7 @@
 
 mod checks;
 mod conditions;
+mod exit;
 mod machine;
 mod misuse;
 mod network;
@@ -28,7 +29,7 @@ use quorate::types::ClusterId;
 use self::checks::AllChecks;
 use self::machine::{Disks, Machine};
 use self::network::HostNetwork;
-use self::runtime::HostRuntime;
+use self::runtime::{HostRuntime, is_unsupported};
 use self::sigterm::Sigterm;
 use self::watcher::{HostWatcher, Watcher};
 use crate::disk::SimDisk;
@@ -221,6 +222,7 @@ impl Host {
     /// Starts the process, with a new IP address. If it runs, kills it first.
     pub fn restart(&self) {
         self.crash();
+        self.world.inner().chaos.lock().stopping.remove(&self.actor());
         let (world, hosts) = (&self.world, &self.world.inner().hosts);
         let interface = hosts.network.attach(world, self.number, &self.name);
         let ip = interface.ip();
@@ -243,9 +245,10 @@ impl Host {
                 Ok(runtime) => runtime.run(async move { main(ip).await }, tick).await,
                 Err(failure) => Err(failure),
             };
+            let is_stopping = host.world.inner().chaos.lock().stopping.contains(&host.actor());
             match ended {
                 Ok(Ok(())) => host.end("exit"),
-                Ok(Err(error)) if host.world.inner().chaos.lock().stopping.contains(&host.actor()) => {
+                Ok(Err(error)) if is_stopping => {
                     let text = || format!("shuts down with an error: {error}");
                     host.world.inner().timeline.add(host.actor(), EntryKind::Notice, text);
                     host.end("exit");
@@ -255,6 +258,8 @@ impl Host {
                     host: host.name.to_string(),
                     error,
                 }),
+                // A correct shutdown may flush a real file, or wait for a second signal.
+                Err(failure) if is_stopping && is_unsupported(&failure) => host.end("crash"),
                 Err(failure) => host.fail(failure),
             }
         });

@@ -20,9 +20,13 @@ use tokio::time::Instant;
 use quorate::hooks::{Observers, Platform, observe_clients, substitute_platform};
 use quorate::types::Time;
 
+use super::exit::ExitGuard;
 use crate::report::timeline::{EntryKind, Timeline};
 use crate::report::{IN_RUNTIME_ADVICE, panics};
-use crate::{Actor, Executor, ExecutorLimits, Failure, World, WorldConfig};
+use crate::{Actor, Executor, Failure, World, WorldConfig};
+
+/// How often `main` may yield while time stands still. Code that loads its data may yield after each record.
+const MAX_POLLS_PER_INSTANT: u32 = 2_000_000;
 
 /// A flag whose setting wakes a task.
 #[derive(Default)]
@@ -57,6 +61,7 @@ pub(super) struct HostRuntime {
     runtime: Runtime,
     executor: Executor,
     actor: Actor,
+    name: Arc<str>,
     timeline: Timeline,
     observers: Observers,
     platform: Arc<dyn Platform>,
@@ -100,10 +105,12 @@ impl HostRuntime {
         let origin = (world.now(), runtime.block_on(async { Instant::now() }));
         let executor = world.inner().executor().clone();
         let (timeline, observers) = (world.inner().timeline.clone(), world.observers_for(actor));
+        let name = timeline.lock().name(actor).into();
         Ok(Self {
             runtime,
             executor,
             actor,
+            name,
             timeline,
             observers,
             platform,
@@ -128,7 +135,7 @@ impl HostRuntime {
                     at: self.executor.now(),
                     who: format!(
                         "{} yields in a loop. Let it wait for a watch, a channel or a sleep",
-                        self.name()
+                        self.name
                     ),
                 });
             }
@@ -138,6 +145,7 @@ impl HostRuntime {
 
     fn run_until_idle(&self) -> Result<(), Failure> {
         let at = self.executor.now();
+        let _exit_guard = ExitGuard::new(Arc::clone(&self.name));
         let outer = substitute_platform(Some(Arc::clone(&self.platform)));
         self.executor.set_outer_waker(Some(Arc::clone(&self.pump).into()));
         let outer_observers = observe_clients(Some(Arc::clone(&self.observers)));
@@ -157,7 +165,7 @@ impl HostRuntime {
         match panics.into_iter().next() {
             Some(what) => {
                 self.timeline.add(self.actor, EntryKind::Notice, || "panics".to_owned());
-                Err(Failure::Panicked { at, what: explain_panic(&self.name(), what) })
+                Err(Failure::Panicked { at, what: explain_panic(&self.name, what) })
             }
             None if self.has_started_thread.load(Ordering::Relaxed) => {
                 self.timeline.lock().started_thread = Some(self.actor);
@@ -165,10 +173,6 @@ impl HostRuntime {
             }
             None => Ok(()),
         }
-    }
-
-    fn name(&self) -> String {
-        self.timeline.lock().name(self.actor)
     }
 }
 
@@ -184,7 +188,7 @@ async fn unless_spinning<T>(main: impl Future<Output = T>, executor: Executor) -
             polls = 0;
         }
         polls += 1;
-        if polls > ExecutorLimits::default().polls_per_instant {
+        if polls > MAX_POLLS_PER_INSTANT {
             return Poll::Ready(None);
         }
         main.as_mut().poll(context).map(Some)
@@ -200,6 +204,15 @@ const UNSUPPORTED: [(&str, &str); 2] = [
     ),
     ("can call blocking only", "a host has one thread. Call the function without `block_in_place`"),
 ];
+
+/// Returns whether a host has failed only because it lacks threads or real I/O.
+pub(super) fn is_unsupported(failure: &Failure) -> bool {
+    match failure {
+        Failure::ForeignWake => true,
+        Failure::Panicked { what, .. } => UNSUPPORTED.iter().any(|(symptom, _)| what.contains(symptom)),
+        _ => false,
+    }
+}
 
 /// Adds advice to the message of a panic, if tokio has refused something that hosts lack.
 fn explain_panic(host: &str, message: String) -> String {
