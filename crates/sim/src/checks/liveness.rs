@@ -90,6 +90,20 @@ impl World {
         }
     }
 
+    /// Like [`heal`](Self::heal), but the links of the other servers keep losing frames at random.
+    pub(crate) fn heal_but_keep_other_losses(&self, core: &[ServerId]) {
+        let servers: Vec<_> = self.servers().iter().map(crate::SimServer::id).collect();
+        let links = servers.iter().flat_map(|from| servers.iter().map(|to| (*from, *to)));
+        let losses: Vec<_> = links
+            .filter(|(from, to)| from != to && !(core.contains(from) && core.contains(to)))
+            .map(|(from, to)| (from, to, self.network().faults(from, to).drop))
+            .collect();
+        self.heal(core);
+        for (from, to, drop) in losses {
+            self.network().set_faults(from, to, LinkFaults { drop, ..LinkFaults::default() });
+        }
+    }
+
     /// Checks that the servers of `core`, a healed quorum, make progress. Within `limit` of virtual time, a new client
     /// must complete a write through one of them. The leader may be outside the core. Then all servers of the core that
     /// are connected to the leader must reach the same state.

@@ -341,7 +341,7 @@ impl Case {
     async fn check_liveness(&self, world: &World, working: Vec<JoinHandle<()>>) -> Result<(), Failure> {
         let final_faults = &self.final_faults;
         world.sleep_until(self.until).await;
-        world.heal(&final_faults.core);
+        world.heal_but_keep_other_losses(&final_faults.core);
         if final_faults.shape != CoreShape::Clique {
             // The final faults may leave only one server that can reach a quorum. Let the core catch up first, so that
             // this server has all acknowledged writes. Without the newest history, it may never be elected. (SCN-35)

@@ -2,6 +2,7 @@
 //! `--help` describes the flags.
 
 mod evidence;
+mod links;
 mod options;
 mod totals;
 mod units;

@@ -30,6 +30,8 @@ enum Worlds {
     Machines,
     /// Run bare `Consensus`; has no cases and no pages
     Consensus,
+    /// Give single links lasting faults, and check that a majority serves; has no cases and no pages
+    Links,
 }
 
 /// Runs simulated worlds with random faults.
@@ -124,6 +126,7 @@ impl Options {
             Worlds::Operations => Some(("operations", Swarm::run_operations)),
             Worlds::Machines => Some(("machines", Swarm::run_rollout)),
             Worlds::Consensus => Some(("consensus", Swarm::run_consensus)),
+            Worlds::Links => Some(("links", super::links::run)),
         }
     }
 }
