@@ -318,12 +318,14 @@ impl World {
     async fn demand_quiet(&self, core: &[ServerId]) -> Result<(), Failure> {
         struct Sample {
             committed: usize,
+            applied: Vec<Zxid>,
             leadership: (Option<ServerId>, Epoch),
             sent: u64,
             chunks: u64,
         }
         let sample = || Sample {
             committed: self.inner().checker().with_cluster(|cluster| cluster.ghost.len()),
+            applied: self.servers().iter().filter_map(|server| Some(server.status()?.applied)).collect(),
             leadership: (self.current_leader().map(|leader| leader.id()), self.newest_epoch(core)),
             sent: self.network().counters().sent,
             chunks: self.hits(CoveragePoint::SnapshotResumed),
@@ -336,8 +338,8 @@ impl World {
             self.sleep(QUIET_TIME).await;
             after = sample();
             // Sessions of former clients still expire, which may use up the last zxids of an epoch and so start a new
-            // one. The first period without commits is checked, or the last period if all have commits.
-            if before.committed == after.committed {
+            // one. A server outside the core may still catch up. The first period without either is checked, or else the last one.
+            if before.committed == after.committed && before.applied == after.applied {
                 break;
             }
         }
