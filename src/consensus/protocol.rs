@@ -348,7 +348,7 @@ impl Protocol {
         self.wants_election = false;
         self.election.set_quorum(self.zab.quorum().clone());
         self.election.restrain(self.restraint());
-        let pause = self.take_pause(now);
+        let pause = self.pause(now);
         self.election.start_after(now, self.candidate(), pause);
         true
     }

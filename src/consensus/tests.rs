@@ -102,7 +102,7 @@ impl Net {
     }
 
     fn later(&mut self, to: ServerId, event: Event) {
-        // Only a faulty network reorders messages.
+        // Each reordered message resets its link, so progress is certain only once the faults have ended.
         let is_in_order =
             matches!(event, Event::Input(ConsensusInput::Message { .. })) && !self.rng.chance(self.faults, 4);
         let delay = if is_in_order { 4 } else { self.rng.below(8) };
@@ -351,10 +351,10 @@ fn wrong_reports_of_health_cost_only_time() {
             let [from, to] = [(); 2].map(|()| sid(1 + net.rng.below(3)));
             if let Some(ensemble) = net.get(to).zab().unwrap().ensemble() {
                 let report = health::tests::wrong_report(&mut net.rng, ensemble);
-                net.input(
-                    to,
-                    ConsensusInput::Message { from, message: ConsensusMessage(Content::Zab(report)) },
-                );
+                for message in [report, health::tests::wrong_probe(&mut net.rng)] {
+                    let message = ConsensusMessage(Content::Zab(message));
+                    net.input(to, ConsensusInput::Message { from, message });
+                }
             }
             net.propose(from);
             let later = net.now + Duration::from_millis(20);

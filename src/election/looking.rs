@@ -93,16 +93,14 @@ impl Looking {
     }
 
     /// Lets a server that sits out take part again, if its pause is over or the others need it. Returns whether it does so now.
-    pub(super) fn end_pause(&mut self, config: &ElectionConfig, now: Time) -> bool {
+    pub(super) fn end_pause(&mut self, now: Time) -> bool {
         let Some(pause) = self.pause else { return false };
         let others = || self.reports.values().map(|report| &report.notification);
         let have_lost_data = others().any(|other| {
             other.reaches_quorum && other.candidate.is_some_and(|vote| vote.zxid < pause.committed)
         });
-        // A candidate that this server does not hear may have a quorum.
-        let is_unheard = |vote: Vote| vote.sid != config.server && !self.hears(vote.sid);
         let may_succeed = others().any(|other| match other.state {
-            ServerState::Looking => other.reaches_quorum || other.vote.is_some_and(is_unheard),
+            ServerState::Looking => other.reaches_quorum,
             ServerState::Leading | ServerState::Following => true,
             ServerState::Observing => false,
         });

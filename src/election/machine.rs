@@ -247,6 +247,11 @@ impl Election {
         self.looking.is_some()
     }
 
+    /// Returns whether the process of `peer` is known to have ended.
+    pub(crate) fn is_gone(&self, peer: ServerId) -> bool {
+        self.gone.contains(&peer)
+    }
+
     /// Returns whether too few voters are left for a quorum, because the processes of the others have ended.
     pub(crate) fn is_quorum_gone(&self) -> bool {
         !self.config.quorum.is_reached(|voter| !self.gone.contains(&voter))
@@ -352,7 +357,7 @@ impl Election {
     /// Updates the vote, and leads or joins a leader if the election is decided. `from` is the sender of the
     /// notification that caused this update.
     fn update(&mut self, now: Time, from: Option<ServerId>) {
-        if self.looking.as_mut().is_some_and(|looking| looking.end_pause(&self.config, now)) {
+        if self.looking.as_mut().is_some_and(|looking| looking.end_pause(now)) {
             self.ask_voters(now);
         }
         if self.try_join(now) {

@@ -12,9 +12,6 @@ const MIN_BANDWIDTH: u64 = 32;
 /// A stream joins small frames into packets of up to this size, in bytes.
 const MAX_PACKET_LEN: usize = 16 << 10;
 
-/// A synchronisation that was interrupted this often is taken to fail for the same reason each time.
-pub(super) const MAX_BROKEN_SYNCS: u32 = 3;
-
 /// Returns how long `len` bytes take on the slowest link that timeouts allow for.
 pub(crate) const fn transfer_time(len: usize) -> Duration {
     Duration::from_millis(len as u64 / MIN_BANDWIDTH)
@@ -157,6 +154,10 @@ impl LinkEnd {
     /// the messages in flight need on a slow link.
     pub(super) fn deadline(&self, timeout: Duration) -> Option<Time> {
         self.has_in_flight().then(|| self.progress + timeout + self.transfer_time())
+    }
+
+    pub(super) const fn in_flight_bytes(&self) -> usize {
+        self.in_flight_bytes
     }
 
     pub(super) fn has_in_flight(&self) -> bool {

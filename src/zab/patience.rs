@@ -1,12 +1,13 @@
 //! How long a server waits for something that takes a healthy server a moment: an answer, or the arrival of a message.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::types::{ServerId, Time};
+use crate::types::ServerId;
 
 use super::config::Patience;
 use super::core::Core;
-use super::link::Undelivered;
+use super::link::LinkEnd;
 use super::{RoleState, Zab};
 
 /// A leader with this many bytes of proposals in progress is busy.
@@ -32,29 +33,31 @@ impl Zab {
         matches!(&self.role, RoleState::Leader(leader) if leader.misses_quorum())
     }
 
-    /// Returns whether this server leads, and keeps losing the link on which it synchronises this learner.
-    pub(crate) fn fails_to_sync(&self, learner: ServerId) -> bool {
-        matches!(&self.role, RoleState::Leader(leader) if leader.fails_to_sync(learner))
-    }
-
     /// Returns whether this server has so much to send that its links are slow for that reason alone.
     pub(crate) fn is_busy(&self) -> bool {
         self.core.history.undelivered_size() >= BUSY_LEN
     }
 
-    /// Returns the size of a frame with requests that should have reached the leader by `now`. It is remembered across links and
-    /// leaders, until a frame of that size has arrived.
-    pub(crate) fn undelivered(&self, now: Time) -> Option<usize> {
-        let in_flight = match &self.role {
-            RoleState::Learner(learner) => learner.overdue(&self.core),
-            RoleState::Leader(_) | RoleState::Idle => None,
+    /// Returns how many bytes are on their way to `server`.
+    pub(crate) fn backlog(&self, server: ServerId) -> usize {
+        let link = match &self.role {
+            RoleState::Leader(leader) => leader.link_to(server),
+            RoleState::Learner(learner) if learner.leader() == server => learner.link(),
+            RoleState::Learner(_) | RoleState::Idle => None,
         };
-        self.core.lost.filter(|lost| lost.due <= now).or(in_flight).map(|Undelivered { len, .. }| len)
+        link.map_or(0, LinkEnd::in_flight_bytes)
     }
 
-    /// Records that a frame of the [undelivered](Self::undelivered) size has reached the leader.
-    pub(crate) fn forget_lost_requests(&mut self) {
-        self.core.lost = None;
+    /// Returns the sizes of frames that should have arrived, by the servers to try them with. Requests are tried with each voter,
+    /// which shows whether the leader's end of the link is at fault.
+    pub(crate) fn take_undelivered(&mut self) -> BTreeMap<ServerId, usize> {
+        let in_flight = match &mut self.role {
+            RoleState::Leader(leader) => return leader.take_undelivered(),
+            RoleState::Learner(learner) => learner.overdue(&self.core),
+            RoleState::Idle => None,
+        };
+        let requests = self.core.lost.take_if(|lost| lost.due <= self.core.now).or(in_flight);
+        self.core.quorum.voters().filter_map(|voter| Some((voter, requests?.len))).collect()
     }
 
     /// Lets a learner that is not synced ask its silent leader whether their link still exists. Call this from time to time.
@@ -62,11 +65,5 @@ impl Zab {
         if let RoleState::Learner(learner) = &self.role {
             learner.check_link(&mut self.core);
         }
-    }
-
-    /// Returns the leader, if this server keeps losing the link on which it is being synchronised.
-    pub(crate) fn unfinished_sync(&self) -> Option<ServerId> {
-        let RoleState::Learner(learner) = &self.role else { return None };
-        learner.fails_to_sync().then(|| learner.leader())
     }
 }

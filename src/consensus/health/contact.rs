@@ -1,12 +1,9 @@
 use std::time::Duration;
 
 use crate::types::Time;
-use crate::zab::transfer_time;
 
+use super::link::{Grade, Link, Probe};
 use super::message::Report;
-
-/// The longest time between two probes. On a stream, a probe that is lost holds up the lane until the connection is replaced.
-const MAX_PROBE_INTERVAL: Duration = Duration::from_secs(30);
 
 /// The longest timeout that is accepted from another server.
 const MAX_TIMEOUT: Duration = Duration::from_secs(60);
@@ -28,18 +25,13 @@ pub(super) struct Contact {
     pace: Pace,
     /// The last round trip.
     pub(super) round_trip: Duration,
+    /// The shortest round trip so far.
+    pub(super) distance: Duration,
     /// The smoothed round trip. A lost report adds the wait for the next one, so a link that flaps counts as slow.
     pub(super) delay: Duration,
     /// The member's wall clock minus this server's monotonic clock, in milliseconds. It is too small by up to a round trip.
     pub(super) clock: Option<i64>,
-    trial: Option<Trial>,
-}
-
-/// The test whether large frames reach a member.
-#[derive(Clone, Copy, Debug)]
-enum Trial {
-    Running { since: Time, next: Time, is_failing: bool },
-    Passed,
+    pub(super) link: Link,
 }
 
 impl Pace {
@@ -54,15 +46,32 @@ impl Contact {
     pub(super) fn new(before: Option<Self>, now: Time, pace: Pace, report: Report) -> Self {
         let pace = Pace::new(pace.timeout.max(report.timeout.min(MAX_TIMEOUT)));
         let mut contact = match before {
-            Some(before) => Self { report, pace, ..before },
+            Some(mut before) => {
+                if !before.answers(now) {
+                    before.link.excuse();
+                }
+                Self { report, pace, ..before }
+            }
             None => {
                 let (round_trip, delay) = (Duration::ZERO, Duration::ZERO);
-                Self { report, arrived: now, pace, round_trip, delay, clock: None, trial: None }
+                Self {
+                    report,
+                    arrived: now,
+                    pace,
+                    round_trip,
+                    distance: Duration::MAX,
+                    delay,
+                    clock: None,
+                    link: Link::default(),
+                }
             }
         };
         let gap = now.since(std::mem::replace(&mut contact.arrived, now));
         if let Some((sent, held)) = contact.report.echo {
+            let received = contact.report.measure.map_or(0, |measure| measure.received);
+            contact.link.record_report(now.min(sent + held), received);
             contact.round_trip = now.since(sent + held);
+            contact.distance = contact.distance.min(contact.round_trip);
             let missed = gap.max(held).saturating_sub(pace.interval);
             let sample = contact.round_trip.saturating_add(missed).min(pace.timeout);
             contact.delay = smooth(contact.delay, sample);
@@ -86,45 +95,28 @@ impl Contact {
         self.is_heard(now) && self.report.echo.is_some()
     }
 
-    /// Returns whether the link works, as far as either end knows.
-    pub(super) fn is_reached(&self, now: Time) -> bool {
-        self.answers(now) && !self.report.loses_frames && !self.loses_probes()
+    /// Returns the grade of the link. It is down while the member does not answer.
+    pub(super) fn grade(&self, now: Time) -> Grade {
+        if self.answers(now) { self.grade_of_probes(now) } else { Grade::Down }
     }
 
-    pub(super) const fn loses_probes(&self) -> bool {
-        matches!(self.trial, Some(Trial::Running { is_failing: true, .. }))
+    /// Returns the worse of the grades that the two ends have measured.
+    pub(super) fn grade_of_probes(&self, now: Time) -> Grade {
+        let reported = match self.report.measure {
+            Some(measure) => measure.link,
+            None if self.report.loses_frames => Grade::Down,
+            None => Grade::Clean,
+        };
+        self.link.grade(now).min(reported)
     }
 
-    /// Continues to try frames of `len` bytes, or ends the trial if there is no `len`. Returns whether to send a probe now.
-    pub(super) fn try_frames(&mut self, now: Time, len: Option<usize>) -> bool {
-        let Some(len) = len.filter(|_| self.answers(now)) else {
-            self.trial = None;
-            return false;
-        };
-        let first = Trial::Running { since: now, next: now, is_failing: false };
-        let Trial::Running { since, next, is_failing } = self.trial.get_or_insert(first) else {
-            return false;
-        };
-        // The frame itself has had the time of the slowest link.
-        let transfer = transfer_time(len) / 8;
-        *is_failing = *since + self.pace.timeout + transfer <= now;
-        let is_due = *next <= now;
-        if is_due {
-            *next = now + (now.since(*since) / 2 + transfer).min(MAX_PROBE_INTERVAL);
+    /// Returns the probe to send now. A silent member gets none, so that none pile up in the transport.
+    pub(super) fn next_probe(&mut self, now: Time, backlog: usize) -> Option<Probe> {
+        if !self.answers(now) {
+            self.link.excuse();
+            return None;
         }
-        is_due
-    }
-
-    pub(super) const fn pass_trial(&mut self) {
-        self.trial = Some(Trial::Passed);
-    }
-
-    pub(super) const fn end_trial(&mut self) {
-        self.trial = None;
-    }
-
-    pub(super) const fn has_passed_trial(&self) -> bool {
-        matches!(self.trial, Some(Trial::Passed))
+        self.link.next_probe(now, self.pace.timeout, backlog)
     }
 }
 

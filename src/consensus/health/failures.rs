@@ -15,16 +15,14 @@ const MAX_DOUBLINGS: u32 = 5;
 /// How this server's recent attempts to lead or to follow have ended.
 #[derive(Debug, Default)]
 pub(super) struct Failures {
+    /// The attempts that have failed.
     count: u32,
-    /// The bids that have failed since the server last served.
-    bids: u32,
-    /// How often it has sat out.
-    pauses: u32,
-    wants_pause: bool,
+    /// How many of them were its own bids or leaderships.
+    as_leader: u32,
     serving_since: Option<Time>,
     /// The end and the length of the last cool-down.
     cool_down: (Time, Duration),
-    /// Why it last sat out, unless it has led since.
+    /// Why it last failed to lead, unless it has led since.
     cause: Option<StepDownReason>,
 }
 
@@ -35,10 +33,13 @@ impl Failures {
 
     /// Records that the server serves at `now`.
     pub(super) fn record_service(&mut self, now: Time, is_leader: bool) {
-        self.bids = 0;
-        self.cause.take_if(|_| is_leader);
+        if is_leader {
+            self.cause = None;
+        }
         if now.since(*self.serving_since.get_or_insert(now)) >= MEMORY {
-            (self.count, self.pauses, self.cause) = (0, 0, None);
+            self.count = 0;
+            self.as_leader = 0;
+            self.cause = None;
         }
     }
 
@@ -48,27 +49,24 @@ impl Failures {
         let has_served = self.serving_since.take().is_some();
         match reason {
             LeaderSilent | LeaderNotLeading if !has_served => {}
-            // A leader that hears nobody wins no election anyway.
-            NoQuorum | QuorumLost if was_leader => {
-                self.bids = self.bids.saturating_add(1);
-                self.wants_pause = self.bids > 1;
+            NoQuorum | QuorumLost | NoProgress | DiskHangs if was_leader => {
+                self.as_leader = self.as_leader.saturating_add(1);
+                self.cause = Some(reason);
+                self.cool_down(now);
             }
-            NoProgress | DiskHangs if was_leader => self.wants_pause = true,
             _ => return,
         }
         self.count = self.count.saturating_add(1);
-        if self.wants_pause {
-            self.cause = Some(reason);
-            self.cool_down(now);
-        }
     }
 
-    /// Returns how long the server sits out the next election, if it does. The first pause lets two bids of others fail.
-    pub(super) fn take_pause(&mut self, init_timeout: Duration) -> Option<Duration> {
-        std::mem::take(&mut self.wants_pause).then(|| {
-            self.pauses = MAX_DOUBLINGS.min(self.pauses + 1);
-            init_timeout.saturating_mul(1 << self.pauses)
-        })
+    /// Returns whether the server cools down from a failure, and not only from giving way.
+    pub(super) fn sits_out(&self, now: Time) -> bool {
+        self.cause.is_some() && self.is_cooling_down(now)
+    }
+
+    /// Returns how long the server sits out one election at most. The first pause lets two bids of others fail.
+    pub(super) fn pause(&self, init_timeout: Duration) -> Duration {
+        init_timeout.saturating_mul(1 << self.as_leader.clamp(1, MAX_DOUBLINGS))
     }
 
     /// Begins a cool-down. It is twice as long as the last one, if that has ended only recently.
@@ -88,6 +86,10 @@ impl Failures {
 
     /// Returns why this server could not lead, until it has led or has served for a minute.
     pub(super) const fn cause(&self) -> Option<StepDownReason> {
-        self.cause
+        match self.cause {
+            // Any partition can cost a healthy leader its quorum once.
+            Some(StepDownReason::NoQuorum | StepDownReason::QuorumLost) if self.as_leader == 1 => None,
+            cause => cause,
+        }
     }
 }

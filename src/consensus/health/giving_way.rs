@@ -5,11 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use crate::types::{ServerId, Time};
-use crate::zab::StepDownReason;
 
 use super::super::{EnsembleProblem, Protocol};
 use super::contact::Contact;
-use super::message::{Links, State};
+use super::link::Grade;
+use super::message::{DOUBTFUL, Links, State};
 use super::state::{Advantage, Findings};
 
 /// A follower is faster if the leader's round trip to a quorum takes this many times as long, and `MARGIN` longer still.
@@ -51,7 +51,7 @@ impl Protocol {
         let mut better: BTreeMap<_, _> = fading.map(|(key, count)| (*key, count - FADING)).collect();
         let mut ripe = Vec::new();
         for (voter, contact, links) in self.followers(now) {
-            for advantage in self.advantages(&own, links) {
+            for advantage in self.advantages(now, &own, links) {
                 let count =
                     before.better.get(&(advantage, voter)).map_or(1, |count| REPORTS_OF_SPEED.min(count + 1));
                 better.insert((advantage, voter), count);
@@ -94,19 +94,6 @@ impl Protocol {
         self.zab.hand_over_to(now, |voter| Some(!unfit.contains(&voter)))
     }
 
-    /// Steps down if the requests of too many followers do not reach this leader, while they do reach another voter.
-    pub(super) fn check_requests(&mut self, now: Time) {
-        let (quorum, own) = (self.zab.quorum(), self.links(now));
-        let is_replaceable = self.followers(now).any(|(.., links)| self.could_replace(links));
-        // A follower that cannot be synchronised sends no requests, so it never reports their loss.
-        let has_quorum = quorum.is_reached(|voter| {
-            (own.contains_key(&voter) || self.is_unknown(voter)) && !self.zab.fails_to_sync(voter)
-        });
-        if self.zab.is_established() && !has_quorum && is_replaceable {
-            self.zab.give_up(now, StepDownReason::NoProgress);
-        }
-    }
-
     pub(super) fn link_problems(&self) -> impl Iterator<Item = EnsembleProblem> {
         let Findings { better, broken_link, .. } = &self.health.findings;
         let broken = broken_link.filter(|(_, count)| *count >= REPORTS_OF_PROBLEM);
@@ -131,13 +118,13 @@ impl Protocol {
     }
 
     /// Returns whether a voter with these links reaches a quorum without this server.
-    fn could_replace(&self, links: &Links) -> bool {
+    pub(super) fn could_replace(&self, links: &Links) -> bool {
         self.zab.quorum().is_reached(|voter| {
             voter != self.server && (links.contains_key(&voter) || self.is_unknown(voter))
         })
     }
 
-    fn advantages(&self, own: &Links, other: &Links) -> impl Iterator<Item = Advantage> {
+    fn advantages(&self, now: Time, own: &Links, other: &Links) -> impl Iterator<Item = Advantage> {
         let is_far_slower = |one, other| {
             self.commit_delay(one) > self.commit_delay(other).saturating_mul(FACTOR).saturating_add(MARGIN)
         };
@@ -146,8 +133,23 @@ impl Protocol {
         let is_busy =
             self.zab.is_busy() || self.health.lateness.saturating_mul(WAITS) > self.commit_delay(own);
         let is_faster = is_far_slower(own, other) && !is_busy;
-        let advantages = [(other.len() > own.len(), Advantage::Reach), (is_faster, Advantage::Speed)];
+        let is_clean = |member| other.get(member).is_some_and(|delay| *delay < DOUBTFUL);
+        let is_gain =
+            |member| !own.contains_key(member) && is_clean(member) && self.would_gain(now, *member, other);
+        let reaches_more = own.keys().all(is_clean) && other.keys().any(is_gain);
+        let advantages = [(reaches_more, Advantage::Reach), (is_faster, Advantage::Speed)];
         advantages.into_iter().filter_map(move |(has, advantage)| (has && is_no_worse).then_some(advantage))
+    }
+
+    /// Returns whether a member with a bad link to this leader would be better off under a follower with these links.
+    fn would_gain(&self, now: Time, member: ServerId, links: &Links) -> bool {
+        let Some(contact) = self.health.contacts.get(&member) else { return true };
+        // A lossy link may be bad luck. And the follower has sent only empty probes to a member that misses large entries.
+        let is_cut_off = contact.grade(now) == Grade::Down && !contact.link.loses_large_frames();
+        // TCP turns lost packets into delay. Such a link is far slower than the way through this leader used to be.
+        let delay = |server| links.get(&server).copied().unwrap_or(DOUBTFUL);
+        let detour = delay(self.server).saturating_add(contact.distance);
+        is_cut_off && delay(member) <= detour.saturating_mul(FACTOR).saturating_add(MARGIN)
     }
 
     /// Returns how long a leader with these links waits for a quorum.

@@ -2,6 +2,9 @@
 //!
 //! `Message` is a closed type, and two followers have no link of ZAB. So these messages travel as replies on the link with the
 //! number 0, which no learner opens. Every release drops a reply on an unknown link in silence.
+//!
+//! 0.1.4 cannot decode further fields, but ignores the sequence number of these messages, and sends 0 there. So that number carries
+//! the number of a probe, and the [`Measure`] of a report.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -13,9 +16,14 @@ use crate::codec;
 use crate::types::{EnsembleId, Epoch, ServerId, Time, WallTime};
 use crate::zab::{Body, LinkId, ZabMessage};
 
+use super::link::{Grade, Probe};
+
 const LINK: LinkId = LinkId { incarnation: 0, number: 0 };
 
-/// The members that a server reaches in both directions, each with the usual delay of a round trip.
+/// The delay that is reported for a link which is neither bad nor clean. No measured delay is that long.
+pub(super) const DOUBTFUL: Duration = Duration::from_secs(240);
+
+/// The members to which a server has links that are not bad, each with the usual delay of a round trip, or [`DOUBTFUL`].
 pub(super) type Links = BTreeMap<ServerId, Duration>;
 
 /// A message about health. It may be lost, late or wrong. A receiver ignores a variant that it does not know.
@@ -23,8 +31,12 @@ pub(super) type Links = BTreeMap<ServerId, Duration>;
 pub(super) enum HealthMessage {
     Report(Report),
     /// Tries whether a frame of this size gets through the bulk lane.
-    Probe(Bytes),
-    /// A probe of this many bytes has arrived.
+    Probe {
+        #[serde(skip)]
+        number: u32,
+        filling: Bytes,
+    },
+    /// A probe of this many bytes has arrived. Only 0.1.4 sends or needs this answer.
     ProbeArrived(usize),
 }
 
@@ -41,12 +53,43 @@ pub(super) struct Report {
     pub(super) wall: WallTime,
     /// The field `sent` of the receiver's last report, and how long ago that arrived. `None` if the sender does not hear the receiver.
     pub(super) echo: Option<(Time, Duration)>,
-    /// Whether the sender's probes do not reach the receiver.
+    /// Whether the sender's large frames do not reach the receiver.
     pub(super) loses_frames: bool,
     /// Whether the sender is fit to take over as the leader.
     pub(super) may_lead: bool,
     /// Only a voter sends its links, and only to its leader.
     pub(super) links: Option<Links>,
+    /// `None` if the sender runs 0.1.4.
+    #[serde(skip)]
+    pub(super) measure: Option<Measure>,
+}
+
+/// What the sender of a report has measured.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) struct Measure {
+    /// The number of the receiver's last probe that has arrived.
+    pub(super) received: u32,
+    /// The grade of the link to the receiver, as the sender alone sees it.
+    pub(super) link: Grade,
+    /// The grade of the sender's best quorum without the receiver.
+    pub(super) quorum: Grade,
+}
+
+impl Measure {
+    fn pack(self) -> u64 {
+        u64::from(self.received) << 5 | (self.link as u64) << 3 | (self.quorum as u64) << 1 | 1
+    }
+
+    fn unpack(bits: u64) -> Option<Self> {
+        let grade = |bits: u64| match bits & 3 {
+            0 => Grade::Down,
+            1 => Grade::Lossy,
+            2 => Grade::Doubtful,
+            _ => Grade::Clean,
+        };
+        let received = u32::try_from(bits >> 5).ok()?;
+        (bits & 1 == 1).then(|| Self { received, link: grade(bits >> 3), quorum: grade(bits >> 1) })
+    }
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -59,26 +102,32 @@ pub(super) enum State {
 }
 
 impl HealthMessage {
-    /// Creates a probe for a message with the estimated size `len`.
-    pub(super) fn probe(len: usize) -> Self {
-        Self::Probe(vec![0; len].into())
+    pub(super) fn probe(Probe { number, len }: Probe) -> Self {
+        Self::Probe { number, filling: vec![0; len].into() }
     }
 
     pub(super) fn wrap(&self) -> Option<ZabMessage> {
         let payload = codec::encode(self).ok()?;
-        let body = match self {
-            Self::Probe(_) => Body::Reply { payloads: vec![payload] },
-            Self::Report(_) | Self::ProbeArrived(_) => Body::ReplyUrgent { payload },
+        let (sequence, body) = match self {
+            Self::Probe { number, .. } => (u64::from(*number), Body::Reply { payloads: vec![payload] }),
+            Self::Report(report) => (report.measure.map_or(0, Measure::pack), Body::ReplyUrgent { payload }),
+            Self::ProbeArrived(_) => (0, Body::ReplyUrgent { payload }),
         };
-        Some(ZabMessage { link: LINK, sequence: 0, body })
+        Some(ZabMessage { link: LINK, sequence, body })
     }
 
     pub(super) fn inside(message: &ZabMessage) -> Option<Self> {
-        match &message.body {
-            Body::ReplyUrgent { payload } => codec::decode(payload).ok(),
-            Body::Reply { payloads } => codec::decode(payloads.first()?).ok(),
-            _ => None,
+        let mut inside = match &message.body {
+            Body::ReplyUrgent { payload } => codec::decode(payload).ok()?,
+            Body::Reply { payloads } => codec::decode(payloads.first()?).ok()?,
+            _ => return None,
+        };
+        match &mut inside {
+            Self::Probe { number, .. } => *number = u32::try_from(message.sequence).ok()?,
+            Self::Report(report) => report.measure = Measure::unpack(message.sequence),
+            Self::ProbeArrived(_) => {}
         }
+        Some(inside)
     }
 }
 

@@ -6,8 +6,10 @@
 //! | file | contents |
 //! |---|---|
 //! | `message`, `contact` | the reports and probes; what they show about one member |
+//! | `link` | the measure of a link |
 //! | `state` | what a server keeps |
-//! | `failures` | whether this server sits out, or cools down |
+//! | `failures` | this server's recent failures, and its cool-down |
+//! | `sitting_out` | whether this server steps down, and sits out |
 //! | `giving_way` | whether another voter should lead |
 //! | `clocks` | the time of transactions |
 
@@ -15,20 +17,22 @@ mod clocks;
 mod contact;
 mod failures;
 mod giving_way;
+mod link;
 mod message;
+mod sitting_out;
 mod state;
 #[cfg(test)]
 pub(super) mod tests;
 
 use std::time::Duration;
 
-use crate::election::Pause;
 use crate::types::{Now, ServerId, Time};
 use crate::zab::{Patience, StepDownReason, ZabMessage};
 
 use super::{EnsembleProblem, Notice, Protocol, Role};
 use contact::{Contact, smooth};
-use message::{HealthMessage, Links, Report, State};
+use link::Grade;
+use message::{DOUBTFUL, HealthMessage, Links, Measure, Report, State};
 use state::Findings;
 
 pub(crate) use message::is_about_health;
@@ -44,50 +48,56 @@ impl Protocol {
 
     /// Handles a message that [is about health](is_about_health).
     pub(crate) fn handle_health(&mut self, now: Now, from: ServerId, message: &ZabMessage) {
-        match HealthMessage::inside(message).filter(|_| self.is_member(from) && from != self.server) {
-            Some(HealthMessage::Report(report)) => self.handle_report(now, from, report),
-            Some(HealthMessage::Probe(bytes)) => {
-                self.send_health(from, &HealthMessage::ProbeArrived(bytes.len()))
+        if !self.is_member(from) || from == self.server {
+            return;
+        }
+        match (HealthMessage::inside(message), self.health.contacts.get_mut(&from)) {
+            (Some(HealthMessage::Report(report)), _) => self.handle_report(now, from, report),
+            (Some(HealthMessage::Probe { number: 0, filling }), _) => {
+                self.send_health(from, &HealthMessage::ProbeArrived(filling.len()));
             }
-            Some(HealthMessage::ProbeArrived(len)) => {
-                let is_enough = self.zab.undelivered(now.time).is_some_and(|tried| tried <= len);
-                self.health
-                    .contacts
-                    .get_mut(&from)
-                    .filter(|_| is_enough)
-                    .into_iter()
-                    .for_each(Contact::pass_trial);
+            (Some(HealthMessage::Probe { number, .. }), Some(contact)) => {
+                contact.link.record_probe(now.time, number)
             }
-            None => {}
+            (Some(HealthMessage::ProbeArrived(len)), Some(contact)) => contact.link.record_arrival(len),
+            _ => {}
         }
     }
 
     /// Returns whether this server's writes do not reach its leader. It must not keep the sessions of its clients alive then.
     pub(crate) fn loses_writes(&self) -> bool {
-        self.zab
-            .leader()
-            .and_then(|leader| self.health.contacts.get(&leader))
-            .is_some_and(Contact::loses_probes)
+        let leader = self.zab.leader().and_then(|leader| self.health.contacts.get(&leader));
+        leader.is_some_and(|leader| leader.link.loses_large_frames())
+    }
+
+    /// Returns the problem of the link to the leader, if it loses large frames in either direction.
+    pub(crate) fn leader_link_problem(&self, now: Time) -> Option<EnsembleProblem> {
+        let leader = self.zab.leader()?;
+        if self.loses_writes() {
+            return Some(EnsembleProblem::LargeFramesLost { from: self.server, to: leader });
+        }
+        let contact = self.health.contacts.get(&leader)?;
+        let misses_entries = contact.is_heard(now) && contact.report.loses_frames;
+        misses_entries.then_some(EnsembleProblem::LargeFramesLost { from: leader, to: self.server })
     }
 
     /// Returns the conditions that an operator has to end.
     pub(crate) fn problems(&self, now: Time) -> Vec<EnsembleProblem> {
-        let server = self.server;
-        let lost_to = self.health.contacts.iter().find(|(_, contact)| contact.loses_probes());
-        let lost =
-            lost_to.map(|(to, _)| (server, *to)).or(self.zab.unfinished_sync().map(|from| (from, server)));
+        let (server, contacts) = (self.server, &self.health.contacts);
+        let mut problems = Vec::from_iter(self.founding_problem(now));
+        problems.extend(self.leader_link_problem(now).or_else(|| {
+            let (to, _) =
+                contacts.iter().find(|(_, other)| other.answers(now) && other.link.loses_large_frames())?;
+            Some(EnsembleProblem::LargeFramesLost { from: server, to: *to })
+        }));
         let leads = |contact: &Contact| contact.report.state == State::Leading && contact.is_heard(now);
-        let cause = self
-            .health
-            .failures
-            .cause()
-            .filter(|_| self.is_serving || self.health.contacts.values().any(leads));
-        let problems = [
-            self.founding_problem(now),
-            lost.map(|(from, to)| EnsembleProblem::LargeFramesLost { from, to }),
-            cause.map(|cause| EnsembleProblem::CannotLead { server, cause }),
-        ];
-        problems.into_iter().flatten().chain(self.link_problems()).collect()
+        if let Some(cause) = self.health.failures.cause()
+            && (self.is_serving || contacts.values().any(leads))
+        {
+            problems.push(EnsembleProblem::CannotLead { server, cause });
+        }
+        problems.extend(self.link_problems());
+        problems
     }
 
     /// Does the work of an interval, if one has passed.
@@ -142,14 +152,6 @@ impl Protocol {
         self.adapt(now);
     }
 
-    /// Returns the terms on which this server sits out the election that begins now, if it does.
-    pub(super) fn take_pause(&mut self, now: Time) -> Option<Pause> {
-        let length = self.health.failures.take_pause(self.health.init_timeout)?;
-        let is_replaceable = self.zab.quorum().is_reached(|voter| voter != self.server);
-        let wait = self.health.election_time.saturating_add(self.longest_round_trip(now).saturating_mul(4));
-        is_replaceable.then(|| Pause { until: now + length, wait, committed: self.zab.committed() })
-    }
-
     fn handle_report(&mut self, now: Now, from: ServerId, mut report: Report) {
         if self.is_foreign(Some(report.ensemble)) {
             return;
@@ -164,19 +166,20 @@ impl Protocol {
             State::Joining | State::Following | State::Leading => {}
         }
         report.links.iter_mut().for_each(|links| links.retain(|server, _| self.members.contains(server)));
-        let (pace, loses_frames) = (self.health.pace, report.loses_frames);
         let before = self.health.contacts.remove(&from);
-        let is_new =
-            before.as_ref().is_none_or(|before| before.report.echo.is_some() != report.echo.is_some());
-        self.health.contacts.insert(from, Contact::new(before, now.time, pace, report));
-        if is_new {
+        // The other end hears at once that the link has begun or ceased to work.
+        let news =
+            |contact: &Contact| (contact.report.echo.is_some(), contact.link.grade(now.time) == Grade::Down);
+        let known = before.as_ref().map(news);
+        let contact = Contact::new(before, now.time, self.health.pace, report);
+        let has_news = known != Some(news(&contact));
+        self.health.contacts.insert(from, contact);
+        if has_news {
             self.send_report(now, from);
         }
         if self.role == Role::Leading && self.zab.quorum().is_voter(from) {
             self.bound_clock();
-            if loses_frames {
-                self.check_requests(now.time);
-            }
+            self.step_down_if_outdone(now.time);
         }
     }
 
@@ -186,6 +189,7 @@ impl Protocol {
         let Some(ensemble) = self.zab.ensemble().filter(|_| is_member) else { return };
         let Health { pace, contacts, failures, .. } = &self.health;
         let contact = contacts.get(&to).filter(|contact| contact.is_heard(now.time));
+        let link = contacts.get(&to).map(|contact| &contact.link);
         let report = Report {
             ensemble,
             state: self.state(),
@@ -194,29 +198,39 @@ impl Protocol {
             sent: now.time,
             wall: now.wall,
             echo: contact.map(|contact| (contact.report.sent, now.time.since(contact.arrived))),
-            loses_frames: contact.is_some_and(Contact::loses_probes),
+            loses_frames: contact.is_some_and(|contact| contact.link.loses_large_frames()),
             may_lead: self.zab.quorum().weight(self.server) > 0 && !failures.is_cooling_down(now.time),
             links: (self.role == Role::Following && self.zab.leader() == Some(to))
-                .then(|| self.links(now.time)),
+                .then(|| self.reported_links(now.time)),
+            measure: Some(Measure {
+                received: link.map_or(0, |link| link.received()),
+                link: link.map_or(Grade::Clean, |link| link.grade(now.time)),
+                quorum: self.quorum_without(now.time, to),
+            }),
         };
         self.send_health(to, &HealthMessage::Report(report));
     }
 
-    /// While requests do not arrive, tries frames of their size with each voter. That shows which end of the link is at fault.
     fn send_probes(&mut self, now: Time) {
-        let contacts = &mut self.health.contacts;
-        if self.zab.leader().and_then(|leader| contacts.get(&leader)).is_some_and(Contact::has_passed_trial) {
-            self.zab.forget_lost_requests();
-            contacts.values_mut().for_each(Contact::end_trial);
-        }
-        let len = self.zab.undelivered(now);
-        let mut due = Vec::new();
-        for (server, contact) in contacts {
-            if contact.try_frames(now, len.filter(|_| self.zab.quorum().is_voter(*server))) {
-                due.extend(len.map(|len| (*server, len)));
+        let undelivered = self.zab.take_undelivered();
+        let mut probes = Vec::new();
+        for (member, contact) in &mut self.health.contacts {
+            if let Some(len) = undelivered.get(member) {
+                contact.link.suspect(*len);
             }
+            let is_synced = || self.zab.learners().any(|learner| learner.server == *member && learner.synced);
+            if contact.link.has_suspect() && is_synced() {
+                // The frames themselves have arrived. Their size was only an estimate.
+                contact.link.record_arrival(usize::MAX);
+            }
+            // A learner's backlog consists of the overdue requests, which have had their time.
+            let is_overdue = contact.link.has_suspect() && self.role != Role::Leading;
+            let backlog = if is_overdue { 0 } else { self.zab.backlog(*member) };
+            probes.extend(contact.next_probe(now, backlog).map(|probe| (*member, probe)));
         }
-        due.into_iter().for_each(|(voter, len)| self.send_health(voter, &HealthMessage::probe(len)));
+        for (member, probe) in probes {
+            self.send_health(member, &HealthMessage::probe(probe));
+        }
     }
 
     fn send_health(&mut self, to: ServerId, message: &HealthMessage) {
@@ -240,13 +254,22 @@ impl Protocol {
         longest.min(self.health.pace.timeout)
     }
 
-    /// Returns the members that this server reaches, including itself.
+    /// Returns the members whose links are not bad, and this server itself.
     fn links(&self, now: Time) -> Links {
-        let reached = self.health.contacts.iter().filter(|(_, contact)| contact.is_reached(now));
+        let reached = self.health.contacts.iter().filter(|(_, contact)| !contact.grade(now).is_bad());
         reached
             .map(|(server, contact)| (*server, contact.delay))
             .chain([(self.server, Duration::ZERO)])
             .collect()
+    }
+
+    /// Returns the [links](Self::links), with a mark on those that are not clean.
+    fn reported_links(&self, now: Time) -> Links {
+        let mut links = self.links(now);
+        let doubtful =
+            self.health.contacts.iter().filter(|(_, contact)| contact.grade(now) == Grade::Doubtful);
+        links.extend(doubtful.map(|(member, _)| (*member, DOUBTFUL)));
+        links
     }
 
     fn state(&self) -> State {

@@ -1,4 +1,5 @@
 use super::failures::Failures;
+use super::link::Probe;
 use super::*;
 use crate::codec::format_list::FormatList;
 use crate::types::{EnsembleId, Epoch, SeededRng, WallTime};
@@ -18,8 +19,35 @@ pub(in crate::consensus) fn wrong_report(rng: &mut SeededRng, ensemble: Ensemble
         loses_frames: number() > 3,
         may_lead: number() > 0,
         links: Some((0..8).map(|_| (ServerId::new(number()), Duration::from_secs(number()))).collect()),
+        measure: None,
     };
-    HealthMessage::Report(report).wrap().unwrap()
+    ZabMessage { sequence: rng.next_u64() >> rng.below(64), ..HealthMessage::Report(report).wrap().unwrap() }
+}
+
+/// Returns a probe, or the answer to one, that nobody has sent.
+pub(in crate::consensus) fn wrong_probe(rng: &mut SeededRng) -> ZabMessage {
+    let number = rng.next_u64() >> rng.below(64);
+    let message = match rng.below(2) {
+        0 => HealthMessage::probe(Probe { number: number as u32, len: 1 }),
+        _ => HealthMessage::ProbeArrived(number as usize),
+    };
+    message.wrap().unwrap()
+}
+
+#[test]
+fn measure_travels_beside_the_report_that_the_last_release_reads() {
+    let report = wrong_report(&mut SeededRng::seed_from_u64(1), EnsembleId::UNNAMED);
+    let measure = |received, link, quorum| Some(Measure { received, link, quorum });
+    for (sequence, expected) in [
+        (0, None),
+        (0b11, measure(0, Grade::Down, Grade::Lossy)),
+        (0b1011_0111, measure(5, Grade::Doubtful, Grade::Clean)),
+    ] {
+        let message = ZabMessage { sequence, ..report.clone() };
+        let inside = HealthMessage::inside(&message).unwrap();
+        assert!(matches!(&inside, HealthMessage::Report(report) if report.measure == expected));
+        assert_eq!(inside.wrap(), Some(message));
+    }
 }
 
 #[test]
@@ -28,7 +56,7 @@ fn existing_formats_are_unchanged() {
     let mut list = FormatList::default();
     list.add(&[
         HealthMessage::inside(&report).unwrap(),
-        HealthMessage::probe(2),
+        HealthMessage::probe(Probe { number: 0, len: 2 }),
         HealthMessage::ProbeArrived(2),
     ]);
     list.add_plain::<State>();
@@ -39,7 +67,7 @@ fn existing_formats_are_unchanged() {
 fn pauses_double_up_to_a_cap_and_reset_after_a_minute_of_service() {
     let pause = |failures: &mut Failures| {
         failures.record_end(Time::ZERO, true, StepDownReason::NoProgress);
-        failures.take_pause(Duration::from_secs(1)).unwrap().as_secs()
+        failures.pause(Duration::from_secs(1)).as_secs()
     };
     let mut failures = Failures::default();
     assert_eq!([(); 6].map(|()| pause(&mut failures)), [2, 4, 8, 16, 32, 32]);

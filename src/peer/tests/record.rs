@@ -29,6 +29,7 @@ impl Record {
                 self.add(format!("{to} {lane:?}").as_bytes());
                 self.add(&codec::encode(message).unwrap());
                 if let (Some(messages), Message::Zab(zab)) = (&mut self.messages, message)
+                    && !crate::consensus::is_about_health(zab)
                     && !matches!(
                         zab.body,
                         Body::Ping { .. }

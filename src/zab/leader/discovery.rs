@@ -64,6 +64,7 @@ impl Leader {
             None => !join.may_have_lost_data || !self.quorum.is_voter(from),
         };
         let learner = LearnerLink::new(link, core.now, join, self.round, is_known);
+        self.remove_learner(from);
         self.learners.insert(from, learner);
         match self.stage {
             LeaderStage::Discovering => self.choose_epoch(core)?,

@@ -80,7 +80,7 @@ pub(super) struct LearnerLink {
     pub(super) sent_commit: Zxid,
     /// The last heartbeat round that the learner answered.
     pub(super) round: u64,
-    /// Whether the learner gets only one batch until it acknowledges one, because its last synchronisations have failed.
+    /// Whether the learner gets only one batch until it acknowledges one, because its last synchronisation broke off.
     pub(super) starts_slowly: bool,
     /// Batches in flight: the last entry and the size in bytes.
     in_flight: VecDeque<(Zxid, usize)>,

@@ -195,7 +195,7 @@ impl Leader {
                 Ok(())
             }
             (Body::Reset, false) => {
-                self.learners.remove(&from);
+                self.remove_learner(from);
                 Ok(())
             }
             (body, _) => {
@@ -448,7 +448,7 @@ impl Leader {
 
     /// Drops a learner and resets its link.
     pub(super) fn drop_learner(&mut self, core: &mut Core, server: ServerId, reason: &'static str) {
-        if let Some(learner) = self.learners.remove(&server) {
+        if let Some(learner) = self.remove_learner(server) {
             core.send(server, learner.link.unnumbered(Body::Reset));
             core.event(ZabEvent::LinkReset { peer: server, reason });
         }

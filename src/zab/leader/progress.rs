@@ -1,12 +1,13 @@
 //! When a leader steps down. Heartbeats are small and have their own lane, so an answer to one shows little. A voter counts only
 //! while the leader's other messages reach it too.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::types::{ServerId, Time};
 
 use super::super::core::Core;
-use super::super::link::MAX_BROKEN_SYNCS;
+use super::super::link::LinkEnd;
 use super::super::output::StepDownReason;
 use super::learner_link::LearnerLink;
 use super::{Leader, LeaderStage};
@@ -18,14 +19,16 @@ pub(super) struct Attendance {
     pub(super) heard: Option<Time>,
     /// When it last followed this leader, with no message to it overdue.
     pub(super) followed: Option<Time>,
-    /// How often its synchronisation has begun since it was last synced.
-    pub(super) syncs: u32,
+    /// Whether its last synchronisation broke off with frames in flight, and none has completed since.
+    pub(super) starts_over: bool,
+    /// The size of those frames, until the host takes it to probe the link.
+    undelivered: Option<usize>,
 }
 
 impl Attendance {
     /// Records that a learner is alive.
     pub(super) fn record(&mut self, core: &Core, learner: &LearnerLink) {
-        if learner.follows() || self.syncs > 1 {
+        if learner.follows() || self.starts_over {
             self.heard = Some(core.now);
         }
         if learner.follows() {
@@ -33,10 +36,6 @@ impl Attendance {
             let followed = late.map_or(core.now, |due| core.now.min(due + core.answer_time()));
             self.followed = self.followed.max(Some(followed));
         }
-    }
-
-    pub(super) const fn fails_to_sync(&self) -> bool {
-        self.syncs > MAX_BROKEN_SYNCS
     }
 }
 
@@ -72,13 +71,34 @@ impl Leader {
 
     /// Gives a bid more time because messages have reached `learner`, unless that learner keeps starting over.
     pub(super) fn record_bid_progress(&mut self, core: &Core, learner: ServerId) {
-        if !self.is_established() && !self.fails_to_sync(learner) {
+        if !self.is_established() && !self.attendance.get(&learner).is_some_and(|it| it.starts_over) {
             self.progress = core.now;
         }
     }
 
-    pub(in crate::zab) fn fails_to_sync(&self, learner: ServerId) -> bool {
-        self.attendance.get(&learner).is_some_and(Attendance::fails_to_sync)
+    /// Forgets the link to a learner, and records what its synchronisation has left undelivered.
+    pub(super) fn remove_learner(&mut self, server: ServerId) -> Option<LearnerLink> {
+        let learner = self.learners.remove(&server)?;
+        if learner.was_sent_voters()
+            && !learner.acked_new_leader
+            && let Some(frames) = learner.link.undelivered()
+        {
+            let attendance = self.attendance.entry(server).or_default();
+            attendance.starts_over = true;
+            attendance.undelivered = Some(frames.len);
+        }
+        Some(learner)
+    }
+
+    pub(in crate::zab) fn take_undelivered(&mut self) -> BTreeMap<ServerId, usize> {
+        self.attendance
+            .iter_mut()
+            .filter_map(|(server, it)| Some((*server, it.undelivered.take()?)))
+            .collect()
+    }
+
+    pub(in crate::zab) fn link_to(&self, learner: ServerId) -> Option<&LinkEnd> {
+        self.learners.get(&learner).map(|learner| &learner.link)
     }
 
     /// Returns the latest `time` that a quorum has reached.
@@ -120,19 +140,11 @@ impl Leader {
             || self.lacks_quorum_since.is_some_and(|since| since.max(self.progress) + usual <= core.now);
         if !is_over {
             Ok(())
-        } else if self.attendance.values().any(Attendance::fails_to_sync) || self.keeps_quorum_waiting(core) {
+        } else if self.attendance.values().any(|it| it.starts_over) {
             Err(StepDownReason::NoProgress)
         } else {
             Err(StepDownReason::NoQuorum)
         }
-    }
-
-    /// Returns whether other voters that form a quorum are alive, and wait for a message that this server has sent.
-    fn keeps_quorum_waiting(&self, core: &Core) -> bool {
-        let waits = |learner: &LearnerLink| {
-            learner.heard + core.config.sync_timeout > core.now && learner.link.next_due().is_some()
-        };
-        self.quorum.is_reached(|server| self.satisfies(core, false, server, waits))
     }
 
     /// Returns when a healthy new leader would have brought its epoch to a quorum, unless this one has done so.

@@ -43,9 +43,7 @@ impl Leader {
                     learner.membership.clone_from(&core.membership);
                     learner.send(core, *server, Body::Membership(Box::new(core.membership.clone())));
                 }
-                let attendance = self.attendance.entry(*server).or_default();
-                attendance.syncs = attendance.syncs.saturating_add(1);
-                learner.starts_slowly = attendance.fails_to_sync();
+                learner.starts_slowly = self.attendance.get(server).is_some_and(|it| it.starts_over);
                 core.event(ZabEvent::LearnerSync { learner: *server, mode });
                 learner.send(core, *server, Body::Sync(mode));
                 learner.target = learner.limit(core);
@@ -134,7 +132,7 @@ impl Leader {
             return;
         };
         learner.acked_new_leader = true;
-        self.attendance.entry(from).or_default().syncs = 0;
+        self.attendance.entry(from).or_default().starts_over = false;
         learner.record_acked(core.now, tip);
         // A learner that had lost data has now recovered all of it. But such a learner must not help to establish the
         // leader, so it counts towards a quorum only if the leader is already established.

@@ -14,7 +14,7 @@ use crate::types::{Epoch, ServerId, SnapshotChunk, Time, Zxid, pop_front_if};
 use super::config::is_long_lag;
 use super::core::Core;
 use super::leader::kind;
-use super::link::{Admission, LinkEnd, MAX_BROKEN_SYNCS, Undelivered, transfer_time};
+use super::link::{Admission, LinkEnd, Undelivered, transfer_time};
 use super::message::{
     AckEpoch, Body, JoinRefusal, Promise, REQUEST_WINDOW, Timeouts, ZabMessage, request_size,
 };
@@ -40,8 +40,6 @@ pub(super) struct Learner {
     /// When to open the next link, while the learner joins.
     retry_at: Time,
     attempts: u32,
-    /// How often a synchronisation was interrupted by a lost message since data last arrived.
-    broken_syncs: u32,
     /// How long the leader may be silent before the synchronisation begins.
     answer_time: Duration,
     /// Whether `leader` is the successor that the previous leader named, and has not answered as a leader yet. It may not
@@ -105,7 +103,6 @@ impl Learner {
             joining_since: core.now,
             retry_at: core.now,
             attempts: 0,
-            broken_syncs: 0,
             answer_time: core.answer_time(),
             awaits_successor: core.successor.take() == Some(leader),
             needs_snapshot: false,
@@ -155,9 +152,6 @@ impl Learner {
         if self.phase == LearnerPhase::Conflicting && sequence > 0 {
             // The leader sent this message before it knew of the conflict.
             return Ok(());
-        }
-        if matches!(body, Body::Chunk(_) | Body::Propose { .. } | Body::Inform { .. }) {
-            self.broken_syncs = 0;
         }
         let result = match (body, sequence > 0) {
             (Body::LeaderInfo { epoch, leadership, disk, history_epoch }, true) => {
@@ -328,7 +322,7 @@ impl Learner {
             self.up_to_date.take_if(|(_, committed)| *committed <= core.history.delivered())
         {
             self.synced = true;
-            (self.attempts, self.broken_syncs) = (0, 0);
+            self.attempts = 0;
             core.outputs.push_back(ZabOutput::Synced { epoch });
         }
         deliver_replies_before(&mut self.replies, core, Zxid::MAX);
@@ -424,8 +418,8 @@ impl Learner {
         server == self.leader && Epoch::ZERO < self.epoch && self.epoch <= epoch
     }
 
-    pub(super) const fn fails_to_sync(&self) -> bool {
-        self.broken_syncs >= MAX_BROKEN_SYNCS
+    pub(super) const fn link(&self) -> Option<&LinkEnd> {
+        self.link.as_ref()
     }
 
     /// Returns the requests in flight, if a heartbeat should have reported their arrival.
@@ -438,7 +432,6 @@ impl Learner {
     }
 
     fn handle_gap(&mut self, core: &mut Core) {
-        self.broken_syncs = self.broken_syncs.saturating_add(u32::from(!self.synced));
         self.reset(core, "a message of the leader is missing");
     }
 
