@@ -9,7 +9,7 @@ use crate::types::{
     DiskState, EnsembleId, Epoch, Lineage, LogOp, Now, PersistId, Recovered, SeededRng, ServerId, Time,
     WriteBatch, Zxid,
 };
-use crate::zab::{Conflict, JoinRefusal, StepDownReason, Ticket, Zab, ZabConfig, ZabMessage};
+use crate::zab::{Conflict, JoinRefusal, StepDownReason, Ticket, Zab, ZabConfig, ZabMessage, ZabRole};
 
 use super::Role;
 use super::founding::{Founding, FoundingPolicy};
@@ -217,6 +217,7 @@ impl Protocol {
     }
 
     pub(crate) fn poll_timeout(&self) -> Option<Time> {
+        self.assert_consistent();
         Time::earliest([self.election.poll_timeout(), self.zab.poll_timeout(), self.health.next_check])
     }
 
@@ -394,6 +395,13 @@ impl Protocol {
 
     pub(super) fn send_notification(&mut self, to: ServerId, notification: Notification) {
         self.notices.push_back(Notice::Vote { to, ensemble: self.own_claim(), notification });
+    }
+
+    /// Checks what the flags imply, in builds with debug assertions.
+    fn assert_consistent(&self) {
+        debug_assert!(!self.is_serving || self.founding.has_served);
+        debug_assert!(self.zab.role() != ZabRole::Leader || self.role == Role::Leading);
+        debug_assert!(!self.wants_to_give_way() || self.founding.has_served);
     }
 
     fn learner_role(&self) -> Role {

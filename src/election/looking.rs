@@ -83,6 +83,13 @@ impl Looking {
         }
     }
 
+    /// Checks what the fields imply, in builds with debug assertions.
+    pub(super) fn assert_consistent(&self) {
+        debug_assert!(self.candidate.is_none() || self.candidate == self.history && !self.sits_out());
+        debug_assert!(!self.reaches_quorum || self.candidate.is_some() && self.may_lead);
+        debug_assert!(self.needed_at.is_none() || self.sits_out());
+    }
+
     pub(super) const fn sits_out(&self) -> bool {
         self.pause.is_some()
     }

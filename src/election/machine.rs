@@ -298,6 +298,7 @@ impl Election {
     /// Any call that modifies the machine can change the returned time.
     #[must_use]
     pub fn poll_timeout(&self) -> Option<Time> {
+        self.assert_consistent();
         let looking = self.looking.as_ref()?;
         let join_at = looking.join_at.map(|(_, at)| at);
         Time::earliest([
@@ -432,6 +433,17 @@ impl Election {
         let at = *looking.lead_at.insert(looking.lead_at.map_or(latest, |at| at.min(latest)).max(earliest));
         if is_unanimous && all_answered && !any_settled || at <= now {
             self.decide(ServerState::Leading, vote, self.round);
+        }
+    }
+
+    /// Checks what the state implies, in builds with debug assertions.
+    fn assert_consistent(&self) {
+        if let Some(looking) = &self.looking {
+            looking.assert_consistent();
+            debug_assert_eq!(self.state, ServerState::Looking);
+            debug_assert!(self.vote.is_none() || looking.candidate.is_some());
+        } else {
+            debug_assert_eq!(self.vote.is_none(), self.state == ServerState::Looking);
         }
     }
 

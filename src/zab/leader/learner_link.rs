@@ -188,6 +188,20 @@ impl LearnerLink {
         }
     }
 
+    /// Checks what the flags imply, in builds with debug assertions.
+    pub(super) fn assert_consistent(&self) {
+        debug_assert!(!self.observer || !self.counts_for_quorum && !self.may_have_lost_data);
+        debug_assert!(!self.counts_for_quorum || self.is_disk_known && !self.may_have_lost_data);
+        debug_assert!(!self.promised || self.has_reported());
+        debug_assert!(self.new_leader.is_none() || self.has_reported());
+        debug_assert!(!self.acked_new_leader || self.new_leader.is_some());
+        debug_assert!(!self.up_to_date || self.acked_new_leader && self.serves);
+        debug_assert!(self.serves || self.requests.is_empty() && self.replies.is_empty());
+        debug_assert!(!self.requests.is_empty() || self.waiting_bytes == 0);
+        debug_assert!(!self.in_flight.is_empty() || self.in_flight_bytes == 0);
+        debug_assert!(self.reported <= self.processed);
+    }
+
     /// Returns whether the learner has answered the announcement of the epoch, and reported its history.
     pub(super) const fn has_reported(&self) -> bool {
         !matches!(self.phase, SyncPhase::Joined | SyncPhase::Informed)

@@ -256,6 +256,7 @@ impl Leader {
 
     /// Processes all inputs since the last call, and produces the outputs that follow.
     pub(super) fn flush(&mut self, core: &mut Core) -> Result<(), StepDownReason> {
+        self.assert_consistent();
         if self.is_steady && self.is_established() {
             core.persist_appended();
             self.count_commits(core);
@@ -283,6 +284,19 @@ impl Leader {
             && core.membership.previous.is_none()
             && self.learners.values().all(streams);
         Ok(())
+    }
+
+    /// Checks what the flags imply, in builds with debug assertions.
+    fn assert_consistent(&self) {
+        if cfg!(debug_assertions) {
+            debug_assert!(self.serves || !self.is_established() && self.pending_confirmations.is_empty());
+            for learner in self.learners.values() {
+                learner.assert_consistent();
+                debug_assert!(!learner.serves || self.serves);
+                debug_assert!(!learner.up_to_date || self.is_established());
+                debug_assert!(learner.round.max(learner.promise_round) <= self.round);
+            }
+        }
     }
 
     /// Sends what the learners lack, and starts the next epoch if this one is exhausted.

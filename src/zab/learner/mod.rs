@@ -301,6 +301,7 @@ impl Learner {
 
     /// Processes all inputs since the last call, and produces the outputs that follow.
     pub(super) fn flush(&mut self, core: &mut Core) {
+        self.assert_consistent();
         self.save_next_chunk(core);
         let may_acknowledge = self.may_acknowledge(core);
         let Some(link) = &mut self.link else { return };
@@ -341,6 +342,15 @@ impl Learner {
             let message = link.numbered(core.now, Body::Forward { payloads });
             core.send(self.leader, message);
         }
+    }
+
+    /// Checks what the flags imply, in builds with debug assertions.
+    fn assert_consistent(&self) {
+        debug_assert!(self.phase != LearnerPhase::Joining || !self.synced && self.up_to_date.is_none());
+        debug_assert!(self.phase == LearnerPhase::Joining || self.link.is_some() && !self.awaits_successor);
+        debug_assert!(self.synced || self.requests.is_empty() && self.sent_bytes == 0);
+        debug_assert!(!self.requests.is_empty() || self.requests_size == 0);
+        debug_assert!(self.processed_bytes <= self.sent_bytes);
     }
 
     /// Returns whether some work was waiting for the entry that was just delivered: passing on a reply, handling
