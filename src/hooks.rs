@@ -45,6 +45,12 @@ pub fn flip_bit(node: &Node, fault: MemoryFault) {
     node.flip_bit(fault);
 }
 
+/// Returns why a running server accepts no clients: a label for metrics, and a sentence.
+pub async fn why_not_serving(node: &Node) -> Option<(&'static str, String)> {
+    let reason = node.why_not_serving().await.ok()??;
+    Some((reason.label(), reason.to_string()))
+}
+
 /// Returns why the service around a server is not ready.
 #[must_use]
 pub fn why_unready(node: &Node) -> Option<&'static str> {

@@ -177,7 +177,7 @@ impl Protocol {
     }
 
     /// Returns what an operator has to know about the data of the other servers.
-    pub(super) fn founding_problem(&self, now: Time) -> Option<EnsembleProblem> {
+    pub(crate) fn founding_problem(&self, now: Time) -> Option<EnsembleProblem> {
         let (zab, verdict) = (&self.zab, self.verdict());
         let is_foreign = |claim: &Claim| self.is_foreign(claim.ensemble) && now < claim.at + FOREIGN_MEMORY;
         let with = |is: &dyn Fn(ServerId, &Claim) -> bool| {

@@ -260,4 +260,12 @@ pub enum EnsembleProblem {
         /// The servers whose clocks may be wrong.
         servers: Vec<ServerId>,
     },
+    /// This server has served no clients for ten seconds: it finds no quorum, is not a member, or is far behind. Only a `Node`
+    /// reports this.
+    #[error("the server does not serve: {reason}")]
+    #[non_exhaustive]
+    NotServing {
+        /// The reason, which the readiness check gives too.
+        reason: String,
+    },
 }

@@ -31,6 +31,7 @@ use held::HeldRequests;
 use inbounds::Inbounds;
 use machines::MachineLog;
 use problems::ProblemLog;
+use status::Outage;
 use wakes::DelayedWakes;
 
 use super::alarm::Alarm;
@@ -45,7 +46,7 @@ use crate::consensus::{StorageDone, StorageTask};
 use crate::load::limits::{MAX_INPUTS, TIME_SLICE};
 use crate::machine::{MachineStatus, MachineTaskDone};
 use crate::peer::{
-    Detail, EnsembleProblem, Input, Inspection, ListCursor, Output, Peer, SessionRequest, Status,
+    Detail, EnsembleProblem, Input, Inspection, ListCursor, NotServing, Output, Peer, SessionRequest, Status,
 };
 use crate::storage::{self, Storage, StorageError};
 use crate::transport::Transport;
@@ -67,8 +68,7 @@ pub(super) enum Command {
     Inspect(Detail, oneshot::Sender<Inspection>),
     Problems(oneshot::Sender<Vec<EnsembleProblem>>),
     Machines(oneshot::Sender<Vec<MachineStatus>>),
-    /// Asks whether the server serves, and waits for no comparison of its machines.
-    AcceptsClients(oneshot::Sender<bool>),
+    WhyNotServing(oneshot::Sender<Option<NotServing>>),
     FreeBytes(oneshot::Sender<Option<u64>>),
     Subscribe(EventSink),
     /// Asks for the data of a backup. The answer is `None` if the server does not serve.
@@ -145,12 +145,7 @@ pub(super) struct Driver {
     closed: bool,
     problems: ProblemLog,
     machine_log: MachineLog,
-    /// When to check again whether the server serves.
-    serving_check_at: Time,
-    /// Whether the last check found that the server was not serving clients.
-    was_not_serving: bool,
-    /// Whether the server was too far behind to serve after the last turn.
-    lagged: bool,
+    outage: Option<Outage>,
     /// The commands sent by `Node` handles and connectors. Fields are dropped in order. Keep `commands` and
     /// `status_waiters` last: dropping them wakes the callers that wait for the server to stop, and the port and the
     /// storage must be free by then.
@@ -226,9 +221,7 @@ impl Driver {
             closed: false,
             problems: ProblemLog::default(),
             machine_log: MachineLog::default(),
-            serving_check_at: Time::ZERO,
-            was_not_serving: false,
-            lagged: false,
+            outage: None,
         }
     }
 
@@ -326,8 +319,8 @@ impl Driver {
                 }
                 Poll::Ready(Some(Command::Problems(answer))) => drop(answer.send(self.current_problems(now))),
                 Poll::Ready(Some(Command::Machines(answer))) => drop(answer.send(self.peer.machines())),
-                Poll::Ready(Some(Command::AcceptsClients(answer))) => {
-                    _ = answer.send(self.peer.accepts_clients())
+                Poll::Ready(Some(Command::WhyNotServing(answer))) => {
+                    drop(answer.send(self.peer.why_not_serving(now.time)));
                 }
                 Poll::Ready(Some(Command::FreeBytes(answer))) => _ = answer.send(self.storage.free_bytes()),
                 Poll::Ready(Some(Command::Subscribe(sink))) => {

@@ -72,7 +72,7 @@ use unsent::Budget;
 
 use crate::machine::MachineStatus;
 use crate::peer::{
-    ConfigError, Detail, Ensemble, EnsembleProblem, Inspection, Limits, SessionRequest, Status,
+    ConfigError, Detail, Ensemble, EnsembleProblem, Inspection, Limits, NotServing, SessionRequest, Status,
 };
 use crate::storage::Storage;
 use crate::transport::Transport;
@@ -267,11 +267,15 @@ impl Node {
     ///
     /// Returns an error if the server has stopped.
     pub async fn is_ready(&self) -> Result<bool, NodeStopped> {
-        let (sender, receiver) = oneshot::channel();
-        self.command(Command::AcceptsClients(sender))?;
-        Ok(receiver.await.map_err(|_| NodeStopped)?
+        Ok(self.why_not_serving().await?.is_none()
             && !self.shared.awaits_readiness.load(Ordering::Relaxed)
             && self.shared.host_state.why_unready().is_none())
+    }
+
+    pub(crate) async fn why_not_serving(&self) -> Result<Option<NotServing>, NodeStopped> {
+        let (sender, receiver) = oneshot::channel();
+        self.command(Command::WhyNotServing(sender))?;
+        receiver.await.map_err(|_| NodeStopped)
     }
 
     pub(crate) fn host_state(&self) -> &Arc<HostState> {

@@ -43,6 +43,7 @@ mod leader_messages;
 mod member_changes;
 mod members;
 mod message;
+mod not_serving;
 mod output;
 mod protocol;
 mod replica;
@@ -82,6 +83,7 @@ pub(crate) use leader_messages::{decode_active_sessions, encode_active_sessions}
 pub(crate) use members::CONFIG;
 #[allow(unused_imports, reason = "replicas are an optional feature")]
 pub(crate) use members::REPLICAS;
+pub(crate) use not_serving::NotServing;
 pub(crate) use replica::level_of_snapshot;
 
 pub use crate::consensus::{EnsembleProblem, Role};

@@ -2,12 +2,12 @@
 //! and connected to the leader, unless it [lags](super::lag) far or cannot write. A server with machines first waits for their
 //! [comparison](super::start_check).
 
-use crate::types::{ClientId, Epoch};
+use crate::types::{ClientId, Epoch, Time, Zxid};
 
 use super::cost::{is_expensive_read, is_expensive_watch, is_expensive_write};
 use super::lag::Lag;
 use super::leader_messages::LeaderRequest;
-use super::{Peer, PeerEvent, Request, SessionRequest};
+use super::{NotServing, Peer, PeerEvent, Request, SessionRequest};
 
 /// The largest number of sessions in one report to the leader.
 const MAX_TOUCHED: usize = 100_000;
@@ -25,9 +25,32 @@ impl Peer {
         self.serves_clients() && !self.is_unverified()
     }
 
-    /// Returns whether this server follows a leader, but is too far behind it to serve clients.
-    pub(crate) fn lags_far(&self) -> bool {
-        self.lag.is_far()
+    /// Returns why this server does not [accept clients](Self::accepts_clients), if it does not.
+    pub(crate) fn why_not_serving(&self, now: Time) -> Option<NotServing> {
+        if self.accepts_clients() {
+            return None;
+        }
+        let protocol = &self.core.protocol;
+        Some(match (protocol.leader(), protocol.leader_link_problem(now)) {
+            (None, _) => self.why_without_leader(now),
+            (_, Some(problem)) => NotServing::LargeFramesLost(problem),
+            _ if self.lag.is_far() => NotServing::FarBehind,
+            _ if self.is_serving() && self.is_unverified() => NotServing::ComparesMachines,
+            (Some(leader), _) if leader == self.core.config.server => NotServing::Elected,
+            (Some(leader), _) => NotServing::Joining(leader),
+        })
+    }
+
+    fn why_without_leader(&self, now: Time) -> NotServing {
+        let protocol = &self.core.protocol;
+        let is_member = self.core.members.in_effect().member(self.core.config.server).is_some();
+        match (protocol.missing_voters(), protocol.founding_problem(now)) {
+            (Some(missing), Some(problem)) => NotServing::OtherData(missing, problem),
+            // A server without data can still be a guest.
+            _ if !is_member && protocol.zab.durable_tip() > Zxid::ZERO => NotServing::NotAMember,
+            (Some(missing), None) => NotServing::NoLeader(missing),
+            (None, _) => NotServing::AwaitsDisk,
+        }
     }
 
     pub(super) fn serve(&mut self, epoch: Epoch) {

@@ -6,8 +6,8 @@ use std::time::Duration;
 use futures::future::{Either, select};
 use parking_lot::Mutex;
 use quorate::node::{Monitor, Node, NodeConnector, NodeStopped};
-use quorate::peer::{Detail, EnsembleProblem, Input, Output, Status};
-use quorate::{Now, Time, Zxid};
+use quorate::peer::{Detail, Input, Output, Status};
+use quorate::{Now, Time};
 
 use crate::browser::{BrowseError, Browser};
 use crate::facts::Facts;
@@ -122,6 +122,7 @@ impl AdminService {
             up: now.time.since(started),
             status,
             problems,
+            not_serving: quorate::hooks::why_not_serving(&node).await.map(|(label, _)| label),
             machines,
             inspection,
             totals: self.0.counters.totals(),
@@ -141,12 +142,16 @@ impl AdminService {
         let Ok((node, _)) = self.server() else { return Health::Silent };
         let late = node.clock().sleep_until(node.clock().now().time + STATUS_TIMEOUT);
         let ask = async {
+            if let Some((_, reason)) = quorate::hooks::why_not_serving(&node).await {
+                return Ok(Health::NotReady(reason));
+            }
             Ok::<_, NodeStopped>(if node.is_ready().await? {
                 Health::Ready
             } else {
-                let (status, problems) = (node.status().await?, node.problems().await?);
-                let of_service = quorate::hooks::why_unready(&node).filter(|_| status.serving);
-                Health::NotReady(of_service.map_or_else(|| reason(&status, &problems), str::to_owned))
+                let of_service = quorate::hooks::why_unready(&node);
+                Health::NotReady(
+                    of_service.unwrap_or("this replica waits until it votes, or all voters serve").to_owned(),
+                )
             })
         };
         match select(pin!(ask), late).await {
@@ -167,24 +172,6 @@ impl AdminService {
             .as_ref()
             .and_then(|(node, started)| Some((node.upgrade()?, *started)))
             .ok_or(NodeStopped)
-    }
-}
-
-/// Returns why a server is not ready.
-fn reason(status: &Status, problems: &[EnsembleProblem]) -> String {
-    match (problems.first(), &status.missing, status.leader) {
-        _ if status.serving => "this replica waits until it votes, or all voters serve".to_owned(),
-        (Some(problem), ..) => problem.to_string(),
-        (.., None) if status.members.member(status.server).is_none() && status.logged > Zxid::ZERO => {
-            "this server is not a member; if it was removed, stop it, add it again, or move its data away"
-                .to_owned()
-        }
-        (_, Some(missing), _) => missing.to_string(),
-        (.., Some(leader)) if leader == status.server => {
-            "this server was elected, and synchronises the others".to_owned()
-        }
-        (.., Some(leader)) => format!("this server gets the data of server {leader}"),
-        (.., None) => "the server loads its data, or its disk hangs".to_owned(),
     }
 }
 

@@ -18,6 +18,8 @@ pub struct Facts {
     pub status: Status,
     /// The conditions that an operator has to end.
     pub problems: Vec<EnsembleProblem>,
+    /// The label of the reason why it accepts no clients.
+    pub(crate) not_serving: Option<&'static str>,
     /// The host's own state machines.
     pub machines: Vec<MachineStatus>,
     /// Its contents.

@@ -24,6 +24,8 @@ enum Measure {
     Summary(Summary),
     /// A gauge for each of some servers.
     ByServer(Vec<(ServerId, f64)>),
+    /// A gauge that is 1 with this reason as its label, or absent.
+    Reason(Option<&'static str>),
 }
 
 /// Returns all current metrics of a server.
@@ -71,6 +73,11 @@ fn gauges(facts: &Facts) -> Vec<Metric> {
         gauge("watch_count", "Watches of this server's clients", status.watches as f64),
         gauge("global_sessions", "Sessions in the ensemble", status.sessions as f64),
         serving(status.serving),
+        Metric {
+            name: "not_serving",
+            help: "1 while this server accepts no clients, with the label `reason`; otherwise absent",
+            value: Measure::Reason(facts.not_serving),
+        },
         gauge("epoch", "Last epoch in which this server was fully synced", f64::from(status.epoch.number())),
         gauge(
             "problems",
@@ -232,7 +239,7 @@ pub fn text(metrics: &[Metric]) -> String {
     let mut text = String::new();
     for Metric { name, help, value } in metrics {
         let kind = match value {
-            Measure::Gauge(_) | Measure::ByServer(_) => "gauge",
+            Measure::Gauge(_) | Measure::ByServer(_) | Measure::Reason(_) => "gauge",
             Measure::Counter(_) => "counter",
             Measure::Summary(_) => "summary",
         };
@@ -241,6 +248,8 @@ pub fn text(metrics: &[Metric]) -> String {
         let _ = match value {
             Measure::Gauge(value) => writeln!(text, "{name} {value}"),
             Measure::Counter(value) => writeln!(text, "{name} {value}"),
+            Measure::Reason(Some(reason)) => writeln!(text, "{name}{{reason=\"{reason}\"}} 1"),
+            Measure::Reason(None) => Ok(()),
             Measure::ByServer(values) => values
                 .iter()
                 .try_for_each(|(server, value)| writeln!(text, "{name}{{server=\"{server}\"}} {value}")),
@@ -262,6 +271,9 @@ pub fn json(metrics: &[Metric]) -> Map<String, Value> {
         match value {
             Measure::Gauge(value) => drop(map.insert((*name).to_owned(), json_number(*value))),
             Measure::Counter(value) => drop(map.insert((*name).to_owned(), json!(value))),
+            Measure::Reason(reason) => {
+                map.extend(reason.map(|reason| (format!("{reason}_{name}"), json!(1))))
+            }
             Measure::ByServer(values) => {
                 map.extend(
                     values.iter().map(|(server, value)| (format!("{server}_{name}"), json_number(*value))),

@@ -40,6 +40,9 @@ async fn health_follows_the_life_of_the_server() {
     assert_eq!(health().await, (200, 503), "while the server waits for the others");
     let without_quorum = start(&admin, 3).await;
     assert_eq!(health().await, (200, 503));
+    without_quorum.node().until(|status| status.missing.is_some()).await.unwrap();
+    assert!(ask(&admin, "GET", "/health/ready").await.1.starts_with("there is no leader"));
+    assert!(ask(&admin, "GET", "/metrics").await.1.contains("\nnot_serving{reason=\"no_leader\"} 1\n"));
     without_quorum.stop().await;
     assert_eq!(health().await, (503, 503));
     let server = start(&admin, 1).await;

@@ -21,7 +21,8 @@ pub(super) struct ProblemLog {
 
 impl Driver {
     pub(super) fn current_problems(&self, now: Now) -> Vec<EnsembleProblem> {
-        self.find_problems(now).into_iter().map(|problem| with_free_space(problem, &*self.storage)).collect()
+        let problems = self.find_problems(now).into_iter().chain(self.outage_problem(now));
+        problems.map(|problem| with_free_space(problem, &*self.storage)).collect()
     }
 
     /// Returns the problems without the figures that change while they last.

@@ -3,13 +3,19 @@
 use std::time::Duration;
 
 use super::{Driver, StatusWaiter};
-use crate::peer::Status;
-use crate::types::Now;
+use crate::peer::{EnsembleProblem, NotServing};
+use crate::types::{Now, Time};
 
-/// How often the driver checks whether the server is looking for a leader. If two checks in a row find it looking, the
-/// driver logs the reason, and repeats that warning every `WARNING_INTERVAL`.
-const FIRST_WARNING_AFTER: Duration = Duration::from_secs(10);
+/// A shorter outage is no problem, and is not logged: an election may take a moment.
+const LASTING: Duration = Duration::from_secs(10);
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
+
+/// A time in which the server accepts no clients.
+#[derive(Clone, Copy)]
+pub(super) struct Outage {
+    since: Time,
+    next_warning: Time,
+}
 
 impl Driver {
     /// Answers the callers that wait for a change of the status, if it has changed.
@@ -42,28 +48,33 @@ impl Driver {
     /// Logs from time to time why the server does not serve, or serves with other members than configured.
     pub(super) fn warn_if_not_serving(&mut self, now: Now) {
         self.warn_if_members_differ(now);
-        let lagged = std::mem::replace(&mut self.lagged, self.peer.lags_far());
-        if self.lagged && !lagged {
-            tracing::warn!(
-                server = %self.server,
-                "the server is far behind the leader, and serves no clients until it has caught up; check its disk, processor and link"
-            );
-        }
-        // A replica with seeds logs what it waits for by itself, with addresses and with advice of its own.
-        if now.time < self.serving_check_at || self.shared.config.peer.list_is_only_initial {
+        if self.peer.accepts_clients() {
+            self.outage = None;
             return;
         }
-        let Status { members, missing, .. } = self.peer.status(now);
-        let was_not_serving = std::mem::replace(&mut self.was_not_serving, missing.is_some());
-        let pause = if was_not_serving { WARNING_INTERVAL } else { FIRST_WARNING_AFTER };
-        self.serving_check_at = now.time + pause;
-        match missing.filter(|_| was_not_serving) {
-            Some(_) if members.member(self.server).is_none() => tracing::warn!(
-                server = %self.server,
-                "the server does not serve, because it was removed from the ensemble, or is not a member yet; stop it, or add it"
-            ),
-            Some(missing) => tracing::warn!(server = %self.server, "the server does not serve: {missing}"),
+        let outage = self.outage.get_or_insert_with(|| {
+            // No event shows why such a server has sent its clients away.
+            let is_behind = self.peer.why_not_serving(now.time) == Some(NotServing::FarBehind);
+            Outage { since: now.time, next_warning: if is_behind { now.time } else { now.time + LASTING } }
+        });
+        if now.time < outage.next_warning {
+            return;
+        }
+        outage.next_warning = now.time + WARNING_INTERVAL;
+        match self.peer.why_not_serving(now.time) {
+            // A replica with seeds logs what it waits for by itself, with addresses and with advice of its own.
+            Some(NotServing::NoLeader(_) | NotServing::OtherData(..) | NotServing::NotAMember)
+                if self.shared.config.peer.list_is_only_initial => {}
+            Some(reason) => tracing::warn!(server = %self.server, "the server does not serve: {reason}"),
             None => {}
         }
+    }
+
+    /// Returns the problem of a lasting outage. [`warn_if_not_serving`](Self::warn_if_not_serving) logs it.
+    pub(super) fn outage_problem(&self, now: Now) -> Option<EnsembleProblem> {
+        if now.time < self.outage?.since + LASTING {
+            return None;
+        }
+        self.peer.why_not_serving(now.time)?.problem()
     }
 }
