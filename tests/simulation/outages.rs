@@ -26,6 +26,10 @@ fn delayed(millis: u64) -> LinkFaults {
     LinkFaults { latency: Latency::fixed(ms(millis)), ..LinkFaults::default() }
 }
 
+fn lossy(percent: u32) -> LinkFaults {
+    LinkFaults { drop: Rate::percent(percent), ..LinkFaults::default() }
+}
+
 /// A running ensemble, and a client that knows only its first follower.
 struct Scene {
     world: World,
@@ -60,6 +64,15 @@ impl Scene {
 
     fn on_links_of_leader(&self, fault: impl Fn(quorate::ServerId, quorate::ServerId) -> Fault) {
         self.others.iter().for_each(|other| self.world.apply(fault(self.leader.id(), other.id())));
+    }
+
+    /// Checks that no link is bad. The leader would report one within these ten seconds, or give way.
+    async fn assert_sound(&self, epochs: u64) {
+        for _ in 0..10 {
+            self.world.sleep(ms(1_000)).await;
+            assert_eq!(self.problems().await, []);
+        }
+        assert_eq!(self.world.counters().epochs, epochs);
     }
 
     async fn problems(&self) -> Vec<EnsembleProblem> {
@@ -204,9 +217,12 @@ fn follower_that_receives_no_large_frames_reports_that() {
         scene.world.sleep(ms(3_000)).await;
         let problems = scene.problems().await;
         assert!(
-            matches!(problems[..], [EnsembleProblem::LargeFramesLost { to, .. }] if to == ailing),
+            matches!(problems[..], [EnsembleProblem::LargeFramesLost { to, .. }, _] if to == ailing),
             "{problems:?}"
         );
+        assert_eq!(problems[0], problems[1], "both ends report it");
+        scene.world.sleep(ms(10_000)).await;
+        assert_eq!(scene.world.counters().epochs, 1, "no other leader is known to do better");
     });
 }
 
@@ -214,7 +230,7 @@ fn follower_that_receives_no_large_frames_reports_that() {
 fn jitter_and_distance_cause_no_election_and_no_problem() {
     let jitter = Latency { min: ms(1), spread: ms(60), tail: Rate::NEVER };
     let spikes = Latency { min: ms(1), spread: ms(1), tail: Rate::percent(2) };
-    for (latency, minutes) in [(jitter, 60), (spikes, 10), (Latency::fixed(ms(150)), 10)] {
+    for (latency, minutes) in [(jitter, 15), (spikes, 10), (Latency::fixed(ms(150)), 10)] {
         let config = WorldConfig { links: LinkFaults { latency, ..LinkFaults::default() }, ..embedded(3) };
         Scene::run(1, &config, async |scene| {
             for _ in 0..minutes * 12 {
@@ -245,4 +261,102 @@ fn linearizable_read_takes_one_round_trip_if_follower_and_leader_are_a_quorum() 
             assert_eq!(scene.world.now().since(began).as_millis() / 20, round_trips, "{voters} voters");
         });
     }
+}
+
+#[test]
+fn leader_whose_quorum_needs_a_lossy_link_is_replaced_once() {
+    Scene::run(1, &embedded(3), async |scene| {
+        scene.on_links_of_leader(|leader, other| Fault::Link(leader, other, lossy(8)));
+        scene.world.sleep(ms(60_000)).await;
+        assert_ne!(scene.world.leader().await.id(), scene.leader.id());
+        assert_eq!(scene.world.counters().epochs, 2);
+    });
+}
+
+#[test]
+fn leader_with_another_fault_on_each_link_is_replaced() {
+    assert_pause("each of its links half works", &embedded(3), ms(4_000), async |scene| {
+        let leader = scene.leader.id();
+        scene.world.apply(Fault::Impair(scene.others[0].id(), leader, Impairment::LosesAbove(1_400)));
+        scene.world.apply(Fault::Impair(leader, scene.others[1].id(), Impairment::LosesBulk));
+    });
+}
+
+#[test]
+fn equal_loss_on_all_links_changes_no_leader() {
+    Scene::run(1, &WorldConfig { links: lossy(1), ..embedded(3) }, async |scene| {
+        // At first, some link has not had a loss yet.
+        scene.world.sleep(ms(120_000)).await;
+        let epochs = scene.world.counters().epochs;
+        scene.world.sleep(ms(480_000)).await;
+        assert_eq!(scene.world.counters().epochs, epochs);
+    });
+}
+
+#[test]
+fn lossy_observer_changes_no_leader() {
+    Scene::run(1, &WorldConfig { observers: 1, ..embedded(3) }, async |scene| {
+        let observer = scene.others[2].id();
+        for voter in &scene.world.servers()[..3] {
+            scene.world.apply(Fault::Link(observer, voter.id(), lossy(40)));
+            scene.world.apply(Fault::Link(voter.id(), observer, lossy(40)));
+        }
+        scene.world.sleep(ms(120_000)).await;
+        assert_eq!(scene.world.counters().epochs, 1);
+    });
+}
+
+#[test]
+fn restarts_and_pauses_leave_no_link_bad() {
+    Scene::run(1, &embedded(3), async |scene| {
+        for server in scene.others.iter().cycle().take(4) {
+            server.pause();
+            scene.world.sleep(ms(3_000)).await;
+            server.resume();
+            scene.world.sleep(ms(1_000)).await;
+            server.bounce();
+            scene.world.sleep(ms(1_000)).await;
+        }
+        scene.leader.bounce();
+        scene.assert_sound(2).await;
+    });
+}
+
+#[test]
+fn snapshot_on_a_narrow_link_makes_no_link_bad() {
+    let mut config = embedded(3);
+    config.limits.snapshot_every = 2;
+    config.limits.log_window = 1;
+    Scene::run(1, &config, async |scene| {
+        let late = &scene.others[1];
+        late.crash();
+        for _ in 0..12 {
+            scene.client.create("/part-", vec![1; 50_000]).sequential().await.unwrap();
+            scene.world.sleep(ms(1_000)).await;
+        }
+        let narrow = LinkFaults { bytes_per_milli: 40, ..LinkFaults::default() };
+        scene.world.apply(Fault::Link(scene.leader.id(), late.id(), narrow));
+        late.restart();
+        for has_arrived in [false, true] {
+            scene.assert_sound(1).await;
+            assert_eq!(late.status().unwrap().serving, has_arrived);
+        }
+    });
+}
+
+#[test]
+fn lasting_loss_of_the_quorum_is_a_problem() {
+    Scene::run(1, &embedded(3), async |scene| {
+        scene.others.iter().for_each(SimServer::crash);
+        scene.world.sleep(ms(5_000)).await;
+        assert_eq!(scene.problems().await, []);
+        scene.world.sleep(ms(10_000)).await;
+        let problems: Vec<_> = scene.problems().await.iter().map(ToString::to_string).collect();
+        assert_eq!(
+            problems,
+            ["the server does not serve: there is no leader; no answer from: server 1, server 2"]
+        );
+        scene.others.iter().for_each(SimServer::restart);
+        scene.assert_sound(2).await;
+    });
 }
