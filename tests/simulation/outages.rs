@@ -264,16 +264,6 @@ fn linearizable_read_takes_one_round_trip_if_follower_and_leader_are_a_quorum() 
 }
 
 #[test]
-fn leader_whose_quorum_needs_a_lossy_link_is_replaced_once() {
-    Scene::run(1, &embedded(3), async |scene| {
-        scene.on_links_of_leader(|leader, other| Fault::Link(leader, other, lossy(8)));
-        scene.world.sleep(ms(60_000)).await;
-        assert_ne!(scene.world.leader().await.id(), scene.leader.id());
-        assert_eq!(scene.world.counters().epochs, 2);
-    });
-}
-
-#[test]
 fn leader_with_another_fault_on_each_link_is_replaced() {
     assert_pause("each of its links half works", &embedded(3), ms(4_000), async |scene| {
         let leader = scene.leader.id();

@@ -8,7 +8,7 @@ use quorate::client::{Client, ClientOptions};
 use quorate::types::Epoch;
 
 use crate::checks::ServerEvent;
-use crate::{Fault, Latency, SimServer, World, WorldConfig, check_with};
+use crate::{Fault, Impairment, Latency, LinkFaults, Rate, SimServer, World, WorldConfig, check_with};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -182,4 +182,63 @@ fn epoch_that_was_promised_to_another_bid_is_not_promised_again() {
 #[test]
 fn epoch_before_the_last_promised_one_is_not_promised() {
     check(async |world| return_to_an_overtaken_bid(world, 2).await);
+}
+
+#[test]
+fn leader_that_has_lost_its_quorum_sits_out() {
+    check(async |world| {
+        let [leader, one, other] = roles(world).await;
+        for follower in [one, other] {
+            world.apply(Fault::PartitionOneway(follower.id(), leader.id()));
+        }
+        wait_until(world, || !serves(&leader)).await;
+        leader.rejoin();
+        world.sleep(SECOND).await;
+        assert!(world.leader().await.id() != leader.id(), "the failed leader has won again");
+    });
+}
+
+#[test]
+fn leader_with_lossy_links_is_replaced_once() {
+    check(async |world| {
+        let [leader, one, other] = roles(world).await;
+        let lossy = LinkFaults { drop: Rate::percent(8), ..LinkFaults::default() };
+        for follower in [one, other] {
+            world.apply(Fault::Link(leader.id(), follower.id(), lossy));
+        }
+        world.sleep(60 * SECOND).await;
+        assert!(world.leader().await.id() != leader.id(), "the leader with lossy links has stayed");
+        assert_eq!(world.counters().epochs, 2);
+    });
+}
+
+#[test]
+fn voter_with_bad_links_makes_no_bid() {
+    check_with(0..3, &WorldConfig { voters: 5, ..WorldConfig::default() }, async |world: World| {
+        let (leader, favourite) = (world.leader().await, world.server(4));
+        world.sleep(2 * SECOND).await;
+        for other in world.servers() {
+            world.apply(Fault::Impair(favourite.id(), other.id(), Impairment::LosesBulk));
+        }
+        world.sleep(3 * SECOND).await;
+        leader.crash();
+        let bids = || favourite.status().unwrap().leader == Some(favourite.id());
+        wait_until(&world, || bids() || world.current_leader().is_some()).await;
+        assert!(!bids(), "a voter with bad links was elected");
+    });
+}
+
+#[test]
+fn leader_gives_way_only_to_clean_links() {
+    check(async |world| {
+        let [leader, one, other] = roles(world).await;
+        leader.partition(&one);
+        world.sleep(SECOND / 2).await;
+        leader.rejoin();
+        leader.partition(&other);
+        world.sleep(20 * SECOND).await;
+        assert!(world.counters().epochs == 1, "the leader has given way to a link with a recent loss");
+        world.sleep(15 * SECOND).await;
+        assert_eq!(world.leader().await.id(), one.id());
+    });
 }
