@@ -132,7 +132,7 @@ steer() {
     local began=$EPOCHREALTIME log=$work/directed.log
     tried=- found=
     if ! (cd "$tree" && cargo test --quiet -p quorate-sim --all-features --lib "directed_tests::$1" >"$log" 2>&1); then
-        found=$(sed -n 's/^seed [0-9]* at [^ ]*: \(.*\); last events:$/\1/p' "$log" | head -n 1)
+        found=$(sed -n 's/^seed [0-9]* fails at [^ ]*: //p' "$log" | head -n 1)
         [[ -n $found ]] || { cat "$log" >&2; exit 1; }
     fi
     took=$(awk "BEGIN { printf \"%.1f\", $EPOCHREALTIME - $began }")
