@@ -285,7 +285,7 @@ fn equal_loss_on_all_links_changes_no_leader() {
 
 #[test]
 fn lossy_observer_changes_no_leader() {
-    Scene::run(1, &WorldConfig { observers: 1, ..embedded(3) }, async |scene| {
+    Scene::run(2, &WorldConfig { observers: 1, ..embedded(3) }, async |scene| {
         let observer = scene.others[2].id();
         for voter in &scene.world.servers()[..3] {
             scene.world.apply(Fault::Link(observer, voter.id(), lossy(40)));
