@@ -8,7 +8,8 @@ use super::super::Protocol;
 use super::contact::Contact;
 use super::link::Grade;
 
-/// If several voters sit out and are needed, those with bad links wait this many times as long. So the others are elected first.
+/// If several voters sit out and are needed, those with bad links wait this many times as long, up to the init timeout. So the
+/// others are elected first.
 const RELUCTANCE: u32 = 4;
 
 impl Protocol {
@@ -21,9 +22,10 @@ impl Protocol {
             return None;
         }
         let wait = self.health.election_time.saturating_add(self.longest_round_trip(now).saturating_mul(4));
+        let reluctant = wait.saturating_mul(RELUCTANCE).min(self.health.init_timeout);
         Some(Pause {
             until: now + self.health.failures.pause(self.health.init_timeout),
-            wait: if is_outdone { wait.saturating_mul(RELUCTANCE) } else { wait },
+            wait: if is_outdone { wait.max(reluctant) } else { wait },
             committed: self.zab.committed(),
         })
     }
