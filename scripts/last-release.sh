@@ -12,6 +12,8 @@ source scripts/releases.sh
 
 # Each test has its reason in a comment above it.
 excused=(
+    # Demands that the release's manual lists every metric, and `not_serving` is new.
+    reference::every_metric_is_listed_with_its_type_and_meaning
 )
 
 programs=(tests/{library,simulation} benches/trio crates/admin/tests server/tests examples docs README.md PACKAGE.md)
