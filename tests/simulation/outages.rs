@@ -217,10 +217,9 @@ fn follower_that_receives_no_large_frames_reports_that() {
         scene.world.sleep(ms(3_000)).await;
         let problems = scene.problems().await;
         assert!(
-            matches!(problems[..], [EnsembleProblem::LargeFramesLost { to, .. }, _] if to == ailing),
+            matches!(problems[..], [EnsembleProblem::LargeFramesLost { to, .. }] if to == ailing),
             "{problems:?}"
         );
-        assert_eq!(problems[0], problems[1], "both ends report it");
         scene.world.sleep(ms(10_000)).await;
         assert_eq!(scene.world.counters().epochs, 1, "no other leader is known to do better");
     });

@@ -86,6 +86,10 @@ impl Protocol {
         let (server, contacts) = (self.server, &self.health.contacts);
         let mut problems = Vec::from_iter(self.founding_problem(now));
         problems.extend(self.leader_link_problem(now).or_else(|| {
+            // A learner reports the frames that it misses. Its leader may be healthy.
+            if self.role == Role::Leading {
+                return None;
+            }
             let (to, _) =
                 contacts.iter().find(|(_, other)| other.answers(now) && other.link.loses_large_frames())?;
             Some(EnsembleProblem::LargeFramesLost { from: server, to: *to })
