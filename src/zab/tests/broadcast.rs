@@ -176,6 +176,17 @@ fn confirmation_needs_a_quorum_that_answers_after_the_request() {
 }
 
 #[test]
+fn confirmation_involves_no_observer() {
+    let mut net = Net::new(3, 1, 5);
+    net.form(1, &[2, 3, 4]);
+    let now = net.now;
+    net.zab(1).confirm(now);
+    net.keep_trace = true;
+    net.drain(1);
+    assert_eq!([2, 3, 4].map(|learner| net.bodies(1, learner).len()), [1, 1, 0]);
+}
+
+#[test]
 fn lost_heartbeat_only_delays_a_confirmation() {
     let mut net = Net::new(3, 0, 6);
     net.form(1, &[2, 3]);
