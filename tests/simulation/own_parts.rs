@@ -2,10 +2,12 @@
 
 use std::future::{pending, ready};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use futures::future::join_all;
 use parking_lot::Mutex;
 use quorate::backup::{self, BackupError, FoundingOptions};
 use quorate::client::ClientOptions;
@@ -17,6 +19,7 @@ use quorate::transport::{FrameQueue, Transport};
 use quorate::types::{LogOp, WriteBatch};
 use quorate::{Client, ClusterId, Lane, Node, Server, ServerBuilder, ServerId};
 use quorate_sim::{Failure, World, WorldConfig, check_with};
+use tokio::sync::mpsc;
 
 /// Passes a frame to every server with the receiver's id, whatever its ensemble.
 #[derive(Clone, Default)]
@@ -57,10 +60,22 @@ impl Transport for Tap {
 }
 
 fn start(world: &World, cluster: u64, tap: Arc<Tap>, storage: MemoryStorage) -> Node {
+    start_with(world, cluster, &tap, tap.clone(), storage)
+}
+
+/// Starts the server of `tap` with a transport that wraps it.
+fn start_with(
+    world: &World,
+    cluster: u64,
+    tap: &Tap,
+    transport: Arc<dyn Transport>,
+    storage: MemoryStorage,
+) -> Node {
     let (ensemble, seed) =
         (Ensemble::majority((1..=3).map(ServerId::new)), [tap.bus.0.lock().len() as u8; 32]);
     let config = PeerConfig::new(ClusterId::new(cluster), tap.server, ensemble, seed);
-    let (node, driver) = Node::start(config.into(), tap, Arc::new(storage), Arc::new(world.clock())).unwrap();
+    let (node, driver) =
+        Node::start(config.into(), transport, Arc::new(storage), Arc::new(world.clock())).unwrap();
     world.spawn(driver);
     node
 }
@@ -240,4 +255,76 @@ fn storage_that_forgets_a_confirmed_write_fails_the_world() {
     };
     assert_eq!(run(false), Ok(()));
     assert!(matches!(run(true), Err(Failure::Violated { invariant: "RecoveryHonest", .. })));
+}
+
+/// A transport whose bulk lanes carry a megabyte a second, and drop the frames that do not fit into a short queue.
+struct Narrow {
+    tap: Arc<Tap>,
+    queues: [mpsc::Sender<Bytes>; 3],
+    dropped: Arc<AtomicUsize>,
+}
+
+impl Narrow {
+    fn new(world: &World, tap: Arc<Tap>, dropped: Arc<AtomicUsize>) -> Arc<Self> {
+        let queues = [1, 2, 3].map(|to| {
+            let (queue, mut frames) = mpsc::channel::<Bytes>(8);
+            let (tap, clock) = (tap.clone(), world.clone());
+            world.spawn(async move {
+                while let Some(frame) = frames.recv().await {
+                    clock.sleep(Duration::from_micros(frame.len() as u64)).await;
+                    tap.send(ServerId::new(to), Lane::Bulk, frame);
+                }
+            });
+            queue
+        });
+        Arc::new(Self { tap, queues, dropped })
+    }
+}
+
+#[async_trait]
+impl Transport for Narrow {
+    fn send(&self, to: ServerId, lane: Lane, frame: Bytes) {
+        if lane == Lane::Urgent {
+            self.tap.send(to, lane, frame);
+        } else if self.queues[to.number() as usize - 1].try_send(frame).is_err() {
+            self.dropped.fetch_add(1, Relaxed);
+        }
+    }
+
+    async fn recv(&self) -> Option<(ServerId, Bytes)> {
+        self.tap.recv().await
+    }
+}
+
+#[test]
+fn transport_that_drops_frames_under_load_keeps_its_leader() {
+    check(async |world| {
+        let (bus, dropped) = (Bus::default(), Arc::<AtomicUsize>::default());
+        let nodes = [1, 2, 3].map(|id| {
+            let tap = bus.join(id, false);
+            start_with(
+                &world,
+                1,
+                &tap,
+                Narrow::new(&world, tap.clone(), dropped.clone()),
+                MemoryStorage::new(),
+            )
+        });
+        write_through(&world, &nodes).await;
+        let before = nodes[0].status().await.unwrap();
+        let leader = &nodes[before.leader.unwrap().number() as usize - 1];
+        let (client, driver) = Client::new([leader], leader.clock(), ClientOptions::new([2; 32])).unwrap();
+        world.spawn(driver);
+        for _ in 0..20 {
+            let mut burst = Vec::new();
+            for _ in 0..20 {
+                burst.push(world.spawn(client.set("/all", [0; 30_000]).into_future()));
+                world.sleep(Duration::from_millis(12)).await;
+            }
+            join_all(burst).await;
+        }
+        world.sleep(Duration::from_secs(3)).await;
+        assert!(dropped.load(Relaxed) > 20);
+        assert_eq!(nodes[0].status().await.unwrap().epoch, before.epoch);
+    });
 }

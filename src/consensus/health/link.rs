@@ -20,6 +20,9 @@ const LONG_MEMORY: Duration = Duration::from_secs(300);
 /// A probe whose number is at most this far behind was overtaken or repeated. Otherwise its sender has restarted.
 const MAX_OVERTAKEN: u32 = 2;
 
+/// With this many bytes ahead of a probe, the transport may drop it only because its queue is full.
+const CROWDED_LEN: usize = 16 << 10;
+
 /// How well a link works, from worst to best.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) enum Grade {
@@ -44,6 +47,9 @@ pub(super) struct Link {
     /// The numbers of the last probes in each direction. The first has the number 1.
     sent: u32,
     received: u32,
+    /// Whether the last probe was sent into a crowded lane, and is not confirmed yet. The next ones then repeat its number, so that
+    /// it leaves no gap. Load is no fault of the link, and would move to the next leader.
+    repeats: bool,
     /// The size of the probes: 0, or that of a frame which may be too large for the link.
     len: usize,
     awaited: Option<Awaited>,
@@ -77,7 +83,10 @@ impl Link {
         if self.awaited.is_some_and(|awaited| now < awaited.next) {
             return None;
         }
-        self.sent = self.sent.saturating_add(1);
+        if !self.repeats {
+            self.sent = self.sent.saturating_add(1);
+            self.repeats = backlog >= CROWDED_LEN;
+        }
         // A suspect frame has already had the time of the slowest link.
         let transfer = transfer_time(self.len / 8 + backlog);
         let first = Awaited { number: self.sent, sent: now, due: now + timeout + transfer, next: now };
@@ -94,6 +103,7 @@ impl Link {
         if self.len == 0 {
             self.len = len;
             self.awaited = None;
+            self.repeats = false;
         }
     }
 
@@ -112,6 +122,9 @@ impl Link {
 
     /// Records which probe the other end had last `received`, `at` a time of this server's clock.
     pub(super) fn record_report(&mut self, at: Time, received: u32) {
+        if received == self.sent {
+            self.repeats = false;
+        }
         let Some(awaited) = self.awaited else { return };
         if (awaited.number..=self.sent).contains(&received) {
             self.record_arrival(self.len);
