@@ -242,3 +242,69 @@ fn leader_gives_way_only_to_clean_links() {
         assert_eq!(world.leader().await.id(), one.id());
     });
 }
+
+#[test]
+fn leader_gives_way_to_no_link_that_is_unusually_slow() {
+    check(async |world| {
+        let [leader, one, other] = roles(world).await;
+        let slow = LinkFaults { latency: Latency::fixed(SECOND / 4), ..LinkFaults::default() };
+        world.apply(Fault::Link(one.id(), other.id(), slow));
+        world.sleep(5 * SECOND).await;
+        leader.partition(&other);
+        world.sleep(10 * SECOND).await;
+        assert!(world.counters().epochs == 1, "the leader has given way to a slow link");
+    });
+}
+
+#[test]
+fn voter_that_sits_out_returns_once_it_is_needed() {
+    check(async |world| {
+        let [leader, one, other] = roles(world).await;
+        other.pause();
+        leader.partition(&one);
+        wait_until(world, || !serves(&leader)).await;
+        leader.rejoin();
+        world.sleep(3 * SECOND).await;
+        assert!(serves(&one), "a voter that is needed still sits out");
+    });
+}
+
+/// Lets `sender` lose a probe to each of the `receivers`.
+async fn lose_probes(world: &World, sender: &SimServer, receivers: &[&SimServer]) {
+    for receiver in receivers {
+        world.apply(Fault::Impair(sender.id(), receiver.id(), Impairment::LosesBulk));
+        world.sleep(Duration::from_millis(450)).await;
+        world.apply(Fault::Repair(sender.id(), receiver.id()));
+        world.sleep(SECOND).await;
+    }
+}
+
+#[test]
+fn lossy_leader_stays_if_the_other_link_had_a_loss_too() {
+    check(async |world| {
+        let [leader, one, other] = roles(world).await;
+        lose_probes(world, &one, &[&other]).await;
+        lose_probes(world, &other, &[&one]).await;
+        world.sleep(35 * SECOND).await;
+        lose_probes(world, &leader, &[&one, &other, &one, &other]).await;
+        world.sleep(3 * SECOND).await;
+        assert!(world.counters().epochs == 1, "losses on all links have changed the leader");
+    });
+}
+
+#[test]
+fn probes_that_are_lost_behind_a_backlog_change_no_leader() {
+    check(async |world| {
+        let [leader, one, other] = roles(world).await;
+        let client = quiet_client(world, &[&leader]).await;
+        for follower in [&one, &other, &one, &other] {
+            let narrow = LinkFaults { bytes_per_milli: 100, ..LinkFaults::default() };
+            world.apply(Fault::Link(leader.id(), follower.id(), narrow));
+            client.set("/value", vec![0; 100_000]).await.unwrap();
+            lose_probes(world, &leader, &[follower]).await;
+            world.apply(Fault::Link(leader.id(), follower.id(), LinkFaults::default()));
+        }
+        world.sleep(3 * SECOND).await;
+        assert!(world.counters().epochs == 1, "load has changed the leader");
+    });
+}
