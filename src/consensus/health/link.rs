@@ -122,7 +122,8 @@ impl Link {
 
     /// Records which probe the other end had last `received`, `at` a time of this server's clock.
     pub(super) fn record_report(&mut self, at: Time, received: u32) {
-        if received == self.sent {
+        // A later number is from before this server's restart. The other end would take all repetitions for overtaken probes.
+        if received >= self.sent {
             self.repeats = false;
         }
         let Some(awaited) = self.awaited else { return };
@@ -241,6 +242,17 @@ mod tests {
         link.excuse();
         link.record_report(at(60), 0);
         assert_eq!(link.grade(at(60)), Grade::Clean);
+    }
+
+    #[test]
+    fn probe_in_a_crowded_lane_is_repeated_until_the_other_end_has_its_number() {
+        let mut link = Link::default();
+        let numbers = [0, 1, 3, 3].map(|received| {
+            let probe = link.next_probe(at(0), TIMEOUT, CROWDED_LEN).unwrap();
+            link.record_report(at(0), received);
+            probe.number
+        });
+        assert_eq!(numbers, [1, 1, 2, 3]);
     }
 
     #[test]
