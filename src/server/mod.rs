@@ -18,6 +18,7 @@ use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use futures::future::BoxFuture;
+use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 
@@ -51,7 +52,7 @@ const OVERTIME: Duration = Duration::from_secs(1);
 /// # async fn example(secret: String) -> Result<(), Box<dyn std::error::Error>> {
 /// let builder = Server::builder("data").address("app-0.app:7100").seeds(["app:7100"]);
 /// let server = builder.voters(3).secret(secret).start().await?;
-/// server.client()?.put("/hello", "world").await?;
+/// server.shared_client().await?.put("/hello", "world").await?;
 /// # Ok(())
 /// # }
 /// ```
@@ -70,6 +71,8 @@ pub struct Server {
     accepting: Option<Task>,
     client_tls: Option<Arc<ClientTls>>,
     client_options: ClientOptions,
+    /// `None` until its first use.
+    shared_client: Mutex<Option<Client>>,
     /// Set once the server has released its directory and its port.
     ended: watch::Receiver<Option<StopReason>>,
     dir: PathBuf,
@@ -89,7 +92,35 @@ impl Server {
         ServerBuilder::new(dir.into())
     }
 
-    /// Starts a client of this server, with a session of its own. Its calls wait while the server has no quorum.
+    /// Returns a client with a live session, for plain reads and writes. Call this for each request, and do not keep the result.
+    ///
+    /// All callers share one session, which is replaced once it has ended. While the session is live, this only clones a handle.
+    /// Without a quorum it waits, so put a deadline around the whole request. Cancel-safe.
+    ///
+    /// No write is repeated in a new session. A call that is under way at the expiry fails with
+    /// [`SessionExpired`](ClientError::SessionExpired), and may have been executed. Locks, watches, ephemeral nodes and
+    /// credentials end with their session, so use [`coordinate`](Self::coordinate) for those.
+    ///
+    /// # Errors
+    ///
+    /// Returns an error if the server has stopped, and the errors of [`client`](Self::client).
+    pub async fn shared_client(&self) -> Result<Client, ClientError> {
+        loop {
+            // A session that only may have expired is kept. Otherwise its late writes could overtake those of the next one.
+            let client = match &mut *self.shared_client.lock() {
+                Some(client) if !client.is_closing() => client.clone(),
+                ended => ended.insert(self.client()?).clone(),
+            };
+            match confirm_session(&client).await {
+                Ok(()) => return Ok(client),
+                Err(ClientError::SessionExpired | ClientError::Closed) => {}
+                Err(error) => return Err(error),
+            }
+        }
+    }
+
+    /// Starts a client of this server, with a session of its own. Its calls wait while the server has no quorum. Once the session
+    /// has expired, they all fail; [`shared_client`](Self::shared_client) and [`coordinate`](Self::coordinate) continue then.
     ///
     /// # Errors
     ///
@@ -299,6 +330,16 @@ fn start_client(node: &Node, options: ClientOptions) -> Result<Client, ClientErr
     client.report_to(node.host_state());
     Handle::try_current().map_err(|_| ClientError::NoRuntime)?.spawn(driver);
     Ok(client)
+}
+
+/// Waits until the client's session is known to be live.
+async fn confirm_session(client: &Client) -> Result<(), ClientError> {
+    client.connected().await?;
+    // After a pause of the process, the caller may run before the driver has noticed the end of the lease.
+    if !client.has_lease() {
+        client.sync().await?;
+    }
+    Ok(())
 }
 
 /// Returns the default options of a client in this process.

@@ -252,6 +252,7 @@ impl Start {
             accepting: None,
             client_tls,
             client_options,
+            shared_client: parking_lot::Mutex::default(),
             ended,
             dir,
             closing: Closing { files, platform: Arc::clone(&platform) },

@@ -2,6 +2,7 @@
 
 mod chroots;
 mod deployments;
+mod expiry;
 mod interrupted_restore;
 mod machines;
 mod mistakes;

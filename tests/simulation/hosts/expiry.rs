@@ -1,0 +1,95 @@
+//! What a process keeps when its sessions expire.
+
+use std::future::pending;
+use std::sync::Arc;
+
+use futures::FutureExt as _;
+use futures::channel::oneshot;
+use quorate::client::ClientError;
+use quorate::remote::{ClientBuilder, ConnectError};
+use quorate::service::BoxError;
+use quorate::{Client, Server};
+use quorate_sim::World;
+use tokio::sync::Mutex;
+
+use super::support::{Replica, check, seconds};
+
+/// Returns the replica's server, which continues to run.
+async fn server_of(replica: &Replica) -> Arc<Server> {
+    let (sender, server) = oneshot::channel();
+    let lend = replica.take(|server| async {
+        let server = Arc::new(server);
+        sender.send(Arc::clone(&server)).unwrap();
+        pending::<(Option<Server>, ())>().await
+    });
+    assert!(lend.now_or_never().is_none());
+    server.await.unwrap()
+}
+
+#[test]
+fn shared_client_replaces_an_expired_session_and_repeats_no_write() {
+    check(0..2, async |world: World| {
+        let [replica, _second, _third] = Replica::three(&world);
+        let server = server_of(&replica).await;
+        let old = server.shared_client().await.unwrap();
+        assert_eq!(server.shared_client().now_or_never().unwrap().unwrap().session_id(), old.session_id());
+        world.sleep(seconds(2)).await;
+
+        replica.host.isolate();
+        let mut cut_off = old.put("/old", "");
+        assert_eq!(world.timeout(seconds(15), &mut cut_off).await, None);
+        replica.host.rejoin();
+        let (new, same) = futures::try_join!(server.shared_client(), server.shared_client()).unwrap();
+        new.put("/new", "").await.unwrap();
+        assert_eq!(new.session_id(), same.session_id());
+        assert_eq!(cut_off.await, Err(ClientError::SessionExpired));
+        assert_eq!(new.exists("/old").await, Ok(None));
+
+        new.close().await.unwrap();
+        server.shared_client().await.unwrap().get("/new").await.unwrap();
+        server.node().shutdown();
+        world.sleep(seconds(2)).await;
+        assert_eq!(server.shared_client().await.unwrap_err(), ClientError::ServersStopped);
+    });
+}
+
+/// The guide's client for a remote worker.
+struct Quorum {
+    builder: ClientBuilder,
+    client: Mutex<Client>,
+}
+
+impl Quorum {
+    async fn client(&self) -> Result<Client, ConnectError> {
+        let mut client = self.client.lock().await;
+        if client.connected().await.is_err() {
+            *client = self.builder.clone().await?;
+        }
+        Ok(client.clone())
+    }
+}
+
+#[test]
+fn remote_worker_replaces_an_expired_session() {
+    check(0..1, async |world: World| {
+        let store = Replica::with(&world, "one.app", |builder| builder.voters(1));
+        let admin = store.client().await;
+        let first_write = admin.exists("/key").watch().await.unwrap().watch;
+        let worker = world.host("worker", async |_| {
+            let builder = Client::builder("app:7100").secret([7; 32]);
+            let old = builder.clone().await?;
+            let quorum = Quorum { builder, client: Mutex::new(old.clone()) };
+            tokio::spawn(quorum.client().await?.put("/key", "old"));
+            old.session_lost().await;
+            quorum.client().await?.put("/key", "new").await?;
+            assert_eq!(old.sync().await, Err(ClientError::SessionExpired));
+            Ok::<_, BoxError>(())
+        });
+        first_write.await.unwrap();
+        worker.isolate();
+        world.sleep(seconds(15)).await;
+        worker.rejoin();
+        worker.exited().await;
+        assert_eq!(admin.get("/key").await.unwrap().bytes(), "new");
+    });
+}
