@@ -1,4 +1,4 @@
-use crate::types::{Stat, ZnodePath};
+use crate::types::{Stat, WriteResult, ZnodePath};
 
 /// The result of a create.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -7,4 +7,15 @@ pub struct Created {
     pub path: ZnodePath,
     /// The stat of the new node.
     pub stat: Stat,
+}
+
+impl Created {
+    /// Returns the node that a write has created. For a multi, returns the last created node.
+    pub(super) fn last_of(written: &WriteResult) -> Option<Self> {
+        match written {
+            WriteResult::Created { path, stat } => Some(Self { path: path.clone(), stat: *stat }),
+            WriteResult::Multi(results) => results.iter().rev().find_map(Self::last_of),
+            _ => None,
+        }
+    }
 }

@@ -99,6 +99,11 @@ impl ClientError {
     pub fn is(&self, code: ErrorCode) -> bool {
         self.code() == Some(code)
     }
+
+    /// Returns whether the parts of a refused multi might succeed as smaller requests.
+    pub(super) fn may_be_too_large(&self) -> bool {
+        self.is(ErrorCode::BadArguments) || self.is(ErrorCode::TooExpensive)
+    }
 }
 
 impl From<ErrorCode> for ClientError {

@@ -17,7 +17,6 @@
 mod background;
 mod call;
 mod commands;
-mod containers;
 mod created;
 mod driver;
 mod entries;
@@ -32,6 +31,7 @@ pub(crate) mod observer;
 mod options;
 mod owned_node;
 mod owned_writes;
+mod parents;
 mod queued_call;
 mod reads;
 mod releases;

@@ -23,10 +23,7 @@ impl Client {
         data: &[u8],
         mode: CreateMode,
     ) -> Call<OwnedNode> {
-        let node = create(self, path, data, mode);
-        let write =
-            if parents.is_empty() { node } else { Write::Multi(parents.into_iter().chain([node]).collect()) };
-        self.own(write, Conditions::default())
+        self.own(after_parents(parents, create(self, path, data, mode)), Conditions::default())
     }
 
     /// Executes `write`, and owns the last node that it creates.
@@ -61,6 +58,11 @@ impl OwnedNode {
         self.forget();
         Ok(new)
     }
+}
+
+/// Returns one write that creates `parents`, and then `node`.
+pub(super) fn after_parents(parents: Vec<Write>, node: Write) -> Write {
+    if parents.is_empty() { node } else { Write::Multi(parents.into_iter().chain([node]).collect()) }
 }
 
 fn create(client: &Client, path: RequestPath, data: &[u8], mode: CreateMode) -> Write {

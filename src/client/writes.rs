@@ -85,8 +85,8 @@ impl Create {
 
     /// Creates missing parent nodes first. They are persistent, have no data, and get the same ACL.
     ///
-    /// Each parent is created by a separate write, and writes of other clones of this client may be executed in
-    /// between. If the call fails, some parents may have been created.
+    /// Missing parents cost two more round trips, and other calls of this client may be executed in between. If the call
+    /// fails, some parents may have been created.
     ///
     /// ```
     /// # use quorate::client::{Client, ClientError};
@@ -123,12 +123,13 @@ impl Create {
         if let Some(error) = error {
             return Call::failed(error);
         }
-        let create = Write::Create { path: path.clone(), data, acl: acl.clone(), mode };
         if parents {
+            let client = client.with_persistent_parents().with_default_acl(acl);
             return Call::composed(&client, move |client| async move {
-                finish(create_with_parents(client, path, acl, create).await)
+                finish(client.create_with_parents(path, data, mode).await)
             });
         }
+        let create = Write::Create { path, data, acl, mode };
         Call::new(client, Operation::write(create), move |outcome| finish(created(outcome)))
     }
 
@@ -312,42 +313,12 @@ impl IntoFuture for DeleteTree {
     }
 }
 
-/// Executes `create`. If the parent is missing, creates all missing nodes above it and tries again.
-async fn create_with_parents(
-    client: Client,
-    path: RequestPath,
-    acl: Acl,
-    create: Write,
-) -> Result<Created, ClientError> {
-    let first = Call::new(client.clone(), Operation::write(create.clone()), created).await;
-    // Usually the parents exist. For an invalid path, no parents are created.
-    let parent = match (&first, path.parent_str().map(ZnodePath::parse)) {
-        (Err(error), Some(Ok(parent))) if error.is(ErrorCode::NoNode) => parent,
-        _ => return first,
-    };
-    create_path(&client, parent, &acl).await?;
-    Call::new(client, Operation::write(create), created).await
-}
-
-/// Creates the node at `path` and its ancestors, if they are missing. Ancestors that are deleted meanwhile are created
-/// again.
-async fn create_path(client: &Client, path: ZnodePath, acl: &Acl) -> Result<(), ClientError> {
-    let mut missing = vec![path];
-    while let Some(path) = missing.last() {
-        match client.create(path, "").without_data().acl(acl.clone()).if_absent().await {
-            Err(error) if error.is(ErrorCode::NoNode) => missing.push(path.parent().ok_or(error)?),
-            created => {
-                created?;
-                missing.pop();
-            }
-        }
-    }
-    Ok(())
-}
-
 impl Client {
     /// Creates a persistent node, or replaces its data if it exists, in one transaction. Returns its stat. The parent must
     /// exist. A new node gets the [default ACL](Self::with_default_acl); an existing one keeps its ACL and its lifetime.
+    ///
+    /// So an ephemeral node stays with the session that created it. If an ephemeral or TTL node has just expired, `put` creates a
+    /// permanent one. To refresh such a node, use [`set`](Self::set), which then fails with `NoNode`.
     pub fn put(&self, path: impl Into<RequestPath>, data: impl AsRef<[u8]>) -> Call<Stat> {
         let (path, data) = (path.into(), Some(Bytes::copy_from_slice(data.as_ref())));
         let create = Write::Create { path, data, acl: self.default_acl(), mode: CreateMode::PERSISTENT };

@@ -128,7 +128,7 @@ impl Queue {
                 Some(stat) => multi
                     .set(&self.entries, "", ExpectedVersion::Exactly(stat.version))
                     .if_created_at(stat.czxid),
-                None => match self.client.missing_parents(&path).await? {
+                None => match self.client.missing_parents(&self.entries).await? {
                     parents if parents.is_empty() => continue,
                     parents => parents.into_iter().fold(multi, Multi::write),
                 },

@@ -21,7 +21,7 @@ use crate::load::Load;
 use crate::peer::{Answer, CloseReason, Connected, ReadLevel, Reply, Request, SessionRequest};
 use crate::types::{
     Credentials, ErrorCode, Identity, NumberedRequest, Password, Read, RequestId, RequestPath, SessionId,
-    Time, WatchEvent, WatchTarget, WriteResult, Zxid,
+    Time, WatchEvent, WatchTarget, Zxid,
 };
 
 /// How many times a call is retried after the quorum refused it with `SessionMoved`.
@@ -505,7 +505,7 @@ impl SessionMachine {
         let missed = take_missed(&mut reply);
         match (call.body, &reply.result) {
             (CallBody::Own(_), Ok(Answer::Written(written))) => {
-                owned = created_by(written)
+                owned = Created::last_of(written)
                     .map(|created| OwnedNode::new(created, self.dropped.clone(), self.releases.clone()));
             }
             (CallBody::Release(delete, pending), Err(refusal)) if refusal.code == ErrorCode::Throttled => {
@@ -577,15 +577,6 @@ fn numbered(request: Request, number: Option<NumberedRequest>) -> Request {
     match request.split_conditions() {
         (Request::Write { write, .. }, conditions) => Request::write_if(write, conditions, number),
         (request, _) => request,
-    }
-}
-
-/// Returns the node that a write has created. For a multi, returns the last created node.
-fn created_by(written: &WriteResult) -> Option<Created> {
-    match written {
-        WriteResult::Created { path, stat } => Some(Created { path: path.clone(), stat: *stat }),
-        WriteResult::Multi(results) => results.iter().rev().find_map(created_by),
-        _ => None,
     }
 }
 

@@ -52,3 +52,17 @@ fn contenders_in_a_chroot_take_turns_outside_of_it() {
         assert!(reported(lines).iter().filter(|path| path.contains("-turn-")).count() > 4);
     });
 }
+
+#[test]
+fn create_with_parents_makes_a_missing_chroot() {
+    check(0..1, async |world: World| {
+        let store =
+            Replica::with(&world, "one.app", |builder| builder.voters(1).open_clients("0.0.0.0:2181"));
+        let main = async |_| {
+            Client::connect("app:2181/shop").await?.create("/orders/1", "tea").with_parents().await?;
+            Ok::<_, BoxError>(())
+        };
+        world.host("worker", main).exited().await;
+        assert_eq!(store.client().await.get("/shop/orders/1").await.unwrap().bytes(), "tea");
+    });
+}

@@ -1,10 +1,11 @@
-//! The missing parents of a recipe's node.
+//! The missing parents of a node.
 
 use std::time::Duration;
 
 use futures::future::join_all;
 use futures::join;
 
+use quorate::peer::Limits;
 use quorate::recipes::{Lock, Semaphore};
 use quorate_sim::{World, WorldConfig};
 
@@ -47,5 +48,29 @@ fn contenders_that_race_to_create_the_same_parents_all_succeed() {
             lock.acquire().await.unwrap().release().await.unwrap();
         };
         join_all((0..12).map(cycle)).await;
+    });
+}
+
+#[test]
+fn create_with_parents_makes_all_nodes_in_one_transaction() {
+    check_with(0..1, &short_lived_containers(), async |world: World| {
+        let client = world.client();
+        let leaf = client.create("/d".repeat(20), "").with_parents().await.unwrap();
+        client.delete(&leaf.path).await.unwrap();
+        world.sleep(Duration::from_secs(5)).await;
+        for depth in [1, 19] {
+            let parent = client.get("/d".repeat(depth)).await.unwrap();
+            assert_eq!((parent.data, parent.stat.czxid), (None, leaf.stat.czxid));
+        }
+    });
+}
+
+#[test]
+fn parents_that_exceed_one_transaction_are_still_created() {
+    let limits = Limits { request_work: 1_000, ..Limits::default() };
+    check_with(0..1, &WorldConfig { limits, ..WorldConfig::default() }, async |world: World| {
+        let client = world.client();
+        let leaf = client.create("/d".repeat(40), "").with_parents().await.unwrap();
+        assert!(client.get("/d").await.unwrap().stat.czxid < leaf.stat.czxid);
     });
 }
