@@ -41,6 +41,7 @@ mod subscription;
 mod subscriptions;
 mod subtree;
 mod turns;
+mod walk;
 mod watch;
 mod window;
 mod writes;
@@ -75,6 +76,7 @@ pub use state::{SessionState, SessionStates};
 pub use subscription::WatchItem;
 pub use subtree::{Subtree, SubtreeItem, Value};
 pub(crate) use turns::Turn;
+pub(crate) use walk::Walk;
 pub use watch::{OneShotWatch, WatchStream};
 pub use writes::{Create, CreateIfAbsent, Delete, DeleteTree, SetAcl, SetData};
 
@@ -542,13 +544,9 @@ impl Watch {
     pub fn since(self, zxid: Zxid) -> Self {
         Self { start: WatchStart::After(zxid), ..self }
     }
-}
 
-impl IntoFuture for Watch {
-    type Output = Result<WatchStream, ClientError>;
-    type IntoFuture = Call<WatchStream>;
-
-    fn into_future(self) -> Call<WatchStream> {
+    /// Returns the call. `finish` gets the stream, and the zxid at which the watch was registered.
+    fn call<T: 'static>(self, finish: fn(WatchStream, Zxid) -> T) -> Call<T> {
         let Self { client, path, mode, start } = self;
         let mailbox = Mailbox::new(client.handle.options.watch_buffer);
         let id = client.shared().unused_number();
@@ -559,8 +557,18 @@ impl IntoFuture for Watch {
         let subscription = Subscription::new(path, mode, since, mailbox.clone());
         let stream = WatchStream { id, mailbox, dropped: client.handle.dropped.clone() };
         Call::new(client, Operation::Subscribe(subscription, id, start), move |outcome: CallOutcome| {
-            outcome.accepted().map(|_| stream)
+            let zxid = outcome.zxid;
+            outcome.accepted().map(|_| finish(stream, zxid))
         })
+    }
+}
+
+impl IntoFuture for Watch {
+    type Output = Result<WatchStream, ClientError>;
+    type IntoFuture = Call<WatchStream>;
+
+    fn into_future(self) -> Call<WatchStream> {
+        self.call(|stream, _| stream)
     }
 }
 

@@ -4,22 +4,18 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
-use std::future::IntoFuture as _;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
-use futures::future::join_all;
+use futures::future::try_join3;
 use futures::stream::{self, BoxStream};
 use futures::{FutureExt as _, Stream, StreamExt as _};
 
-use super::{Client, ClientError, WatchItem, WatchStream};
+use super::{Client, ClientError, Walk, WatchItem, WatchStream};
 
 use crate::peer::{Answer, ReadLevel};
 use crate::types::{ErrorCode, Identity, NodeChange, Query, RequestPath, ZnodePath, Zxid};
-
-/// How many pages are requested at a time.
-const PAGES: usize = 16;
 
 impl Client {
     /// Returns a stream that gives the node at `path` with all its descendants, and then every change of these nodes with
@@ -113,10 +109,10 @@ async fn next_item(
             Err(Interruption::Failed(error)) => Err(error),
         };
     }
+    let root = path.parse().map_err(|_| ErrorCode::BadArguments)?;
     loop {
-        let mut follower = Follower::start(client, path).await?;
-        match follower.read_nodes().await {
-            Ok(nodes) => return Ok((SubtreeItem::Nodes(nodes), Some(follower))),
+        match Follower::start(client, &root).await {
+            Ok((nodes, follower)) => return Ok((SubtreeItem::Nodes(nodes), Some(follower))),
             Err(Interruption::Gap) => {}
             Err(Interruption::Failed(error)) => return Err(error),
         }
@@ -147,53 +143,40 @@ impl From<ClientError> for Interruption {
 }
 
 impl Follower {
-    async fn start(client: &Client, path: &RequestPath) -> Result<Self, ClientError> {
-        let root = path.parse().map_err(|_| ErrorCode::BadArguments)?;
-        let identities = client.who_am_i().await?;
-        let watch = client.watch(&root).recursive().await?;
-        let fetched = client.last_seen();
-        Ok(Self { client: client.clone(), root, watch, identities, fetched, changes: VecDeque::new() })
-    }
-
-    /// Reads all nodes. The pages show different moments, but with all changes since the start they show one.
-    async fn read_nodes(&mut self) -> Result<BTreeMap<ZnodePath, Value>, Interruption> {
-        let (mut nodes, mut unread) = (BTreeMap::new(), Vec::new());
-        match self.client.get(&self.root).await {
-            Err(error) if error.is(ErrorCode::NoNode) => {}
-            Err(error) => return Err(error.into()),
-            Ok(root) => {
-                nodes.insert(self.root.clone(), Value { data: root.bytes(), zxid: root.stat.mzxid });
-                unread.push((self.root.clone(), Box::<str>::default()));
-            }
-        }
-        while !unread.is_empty() {
-            let parents = unread.split_off(unread.len().saturating_sub(PAGES));
-            let pages =
-                parents.iter().map(|(parent, after)| self.client.entries(parent).after(after).into_future());
-            for (page, (parent, _)) in join_all(pages).await.into_iter().zip(parents) {
-                let page = match page {
-                    Err(error) if error.is(ErrorCode::NoNode) || error.is(ErrorCode::NoAuth) => continue,
-                    page => page?,
-                };
-                for entry in page.entries {
-                    let path = parent.child(&entry.name);
-                    unread.extend((entry.stat.num_children > 0).then(|| (path.clone(), Box::default())));
-                    nodes.insert(path, Value { data: entry.data, zxid: entry.stat.mzxid });
-                }
-                unread.extend(page.next.map(|next| (parent, next)));
-            }
-            self.fetch_reported().await?;
+    /// Reads all nodes. The answers show different moments, but with all changes since the start they show one.
+    async fn start(
+        client: &Client,
+        root: &ZnodePath,
+    ) -> Result<(BTreeMap<ZnodePath, Value>, Self), Interruption> {
+        let mut walk = Walk::of_tree(client, root, usize::MAX);
+        let watch = client.watch(root).recursive().call(|watch, zxid| (watch, zxid));
+        // The three requests travel together, and are executed in this order.
+        let (identities, (watch, fetched), ()) = try_join3(client.who_am_i(), watch, walk.step()).await?;
+        let mut follower = Self {
+            client: client.clone(),
+            root: root.clone(),
+            watch,
+            identities,
+            fetched,
+            changes: VecDeque::new(),
+        };
+        while !walk.is_done() {
+            follower.fetch_reported().await?;
+            walk.step().await?;
         }
         // After a reconnect, the watch reports a gap only after one more round trip.
-        self.client.sync().await?;
-        self.fetch_reported().await?;
-        for NodeChange { zxid, path, data } in self.changes.drain(..) {
+        client.sync().await?;
+        follower.fetch_reported().await?;
+        let found = walk.finish().await?.into_iter();
+        let mut nodes: BTreeMap<_, _> =
+            found.map(|(path, node)| (path, Value { data: node.bytes(), zxid: node.stat.mzxid })).collect();
+        for NodeChange { zxid, path, data } in follower.changes.drain(..) {
             match data {
                 Some(data) => nodes.insert(path, Value { data, zxid }),
                 None => nodes.remove(&path),
             };
         }
-        Ok(nodes)
+        Ok((nodes, follower))
     }
 
     async fn next_change(&mut self) -> Result<NodeChange, Interruption> {

@@ -4,19 +4,15 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
-use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _, stream};
+use futures::StreamExt as _;
 use parking_lot::Mutex;
 
-use crate::client::{Client, ClientError, NodeData, SessionState, SessionStates, WatchItem, WatchStream};
-use crate::types::{ErrorCode, WatchEvent, WatchEventKind, ZnodePath};
+use crate::client::{
+    Client, ClientError, NodeData, SessionState, SessionStates, Walk, WatchItem, WatchStream,
+};
+use crate::types::{WatchEvent, WatchEventKind, ZnodePath};
 
 use super::mirror_copy::{FoundNodes, MirrorChange, MirrorCopy};
-
-/// How many names of children one request returns.
-const PAGE: u32 = 1_000;
-
-/// How many reads are under way at a time. The limit lets other calls of the client run in between.
-const READS: usize = 32;
 
 /// Keeps the copy of a [`Mirror`](super::Mirror) up to date.
 pub(super) struct Updater {
@@ -32,9 +28,8 @@ impl Updater {
     /// Reads all nodes into the copy.
     pub(super) async fn start(scope: Scope, copy: Arc<Mutex<MirrorCopy>>) -> Result<Self, ClientError> {
         let states = scope.client.states();
-        let (events, found) = scope.watch_and_read().await?;
-        copy.lock().nodes =
-            Arc::new(found.into_iter().filter_map(|(path, node)| Some((path, node?))).collect());
+        let (events, nodes) = scope.watch_and_read().await?;
+        copy.lock().nodes = Arc::new(nodes);
         let mut updater = Self { scope, copy, events, states, changes: VecDeque::new() };
         while !updater.is_synced() {
             updater.advance().await?;
@@ -63,12 +58,10 @@ impl Updater {
     async fn advance(&mut self) -> Result<(), ClientError> {
         if self.events.has_gap {
             self.set_synced(false);
-            let (events, mut found) = self.scope.watch_and_read().await?;
+            let (events, nodes) = self.scope.watch_and_read().await?;
             self.events = events;
-            for path in self.copy.lock().nodes.keys() {
-                found.entry(path.clone()).or_insert(None);
-            }
-            self.update(found);
+            let known = self.copy.lock().nodes.keys().cloned().collect();
+            self.update(known, nodes);
         } else if !self.is_synced() {
             // Two round trips are needed after a reconnect. By the time `exists` is answered, the client has learned
             // whether the watch could be resumed. If it could not, the client registers the watch again before sending
@@ -90,19 +83,21 @@ impl Updater {
 
     /// Updates the nodes that have events.
     async fn handle_events(&mut self) -> Result<(), ClientError> {
-        let (mut found, mut unread) = (FoundNodes::new(), Vec::new());
+        let (mut outdated, mut unread) = (Vec::new(), Vec::new());
         for (path, event) in std::mem::take(&mut self.events.latest) {
             let known = self.copy.lock().nodes.get(&path).map(|node| node.stat.mzxid);
             match event.kind {
                 _ if !self.scope.includes(&path) => {}
-                WatchEventKind::Deleted => drop(found.insert(path, None)),
+                WatchEventKind::Deleted => outdated.push(path),
                 // An earlier read has already found this change.
                 _ if known.is_some_and(|known| known >= event.zxid) => {}
                 _ => unread.push(path),
             }
         }
-        found.extend(self.events.receive_during(self.scope.read(unread)).await?);
-        self.update(found);
+        outdated.extend_from_slice(&unread);
+        let walk = Walk::of_nodes(&self.scope.client, &self.scope.root, unread);
+        let nodes = self.events.receive_during(walk.finish()).await?;
+        self.update(outdated, nodes);
         Ok(())
     }
 
@@ -125,7 +120,10 @@ impl Updater {
         }
     }
 
-    fn update(&mut self, found: FoundNodes) {
+    /// Puts `nodes` into the copy, and removes the other `outdated` ones.
+    fn update(&mut self, outdated: Vec<ZnodePath>, nodes: BTreeMap<ZnodePath, NodeData>) {
+        let mut found: FoundNodes = outdated.into_iter().map(|path| (path, None)).collect();
+        found.extend(nodes.into_iter().map(|(path, node)| (path, Some(node))));
         if !found.is_empty() {
             self.changes.extend(self.copy.lock().update(found));
         }
@@ -161,65 +159,13 @@ impl Scope {
 
     /// Registers a watch and then reads all nodes. So no change is missed: the read sees it, or the watch reports it,
     /// or both.
-    async fn watch_and_read(&self) -> Result<(LatestEvents, FoundNodes), ClientError> {
+    async fn watch_and_read(&self) -> Result<(LatestEvents, BTreeMap<ZnodePath, NodeData>), ClientError> {
         let watch = self.client.watch(&self.root);
         let watch = if self.levels == 0 { watch } else { watch.recursive() }.await?;
         let mut events = LatestEvents { watch, latest: BTreeMap::new(), has_gap: false };
-        let found = events.receive_during(self.read_all()).await?;
-        Ok((events, found))
-    }
-
-    async fn read_all(&self) -> Result<FoundNodes, ClientError> {
-        let (mut all, mut level, mut levels) = (FoundNodes::new(), vec![self.root.clone()], self.levels);
-        loop {
-            let found = self.read(level).await?;
-            let has_children = |node: &NodeData| node.stat.num_children > 0;
-            let parents = found.iter().filter(|(_, node)| node.as_ref().is_some_and(has_children));
-            let parents: Vec<_> = parents.map(|(path, _)| path.clone()).collect();
-            all.extend(found);
-            if levels == 0 || parents.is_empty() {
-                return Ok(all);
-            }
-            levels -= 1;
-            let names = stream::iter(parents).map(|parent| self.children(parent));
-            level = names.buffered(READS).try_concat().await?;
-        }
-    }
-
-    async fn read(&self, paths: Vec<ZnodePath>) -> Result<FoundNodes, ClientError> {
-        let reads = stream::iter(paths).map(|path| {
-            let read = self.client.get(&path).into_future();
-            read.map(move |node| {
-                let node = self.if_visible(&path, node)?;
-                Ok((path, node))
-            })
-        });
-        reads.buffered(READS).try_collect().await
-    }
-
-    async fn children(&self, parent: ZnodePath) -> Result<Vec<ZnodePath>, ClientError> {
-        let mut names = self.client.child_pages(&parent, PAGE);
-        let mut children = Vec::new();
-        while let Some(name) = names.next().await {
-            // The parent may have been deleted since it was read.
-            let Some(name) = self.if_visible(&parent, name)? else { break };
-            children.push(parent.child(&name));
-        }
-        Ok(children)
-    }
-
-    /// Returns `None` if the node does not exist, or if the client may not read it. An unreadable node counts as
-    /// missing, because the servers do not report its changes. An unreadable root is an error.
-    fn if_visible<T>(
-        &self,
-        path: &ZnodePath,
-        found: Result<T, ClientError>,
-    ) -> Result<Option<T>, ClientError> {
-        match found {
-            Err(error) if error.is(ErrorCode::NoNode) => Ok(None),
-            Err(error) if error.is(ErrorCode::NoAuth) && *path != self.root => Ok(None),
-            found => found.map(Some),
-        }
+        let nodes =
+            events.receive_during(Walk::of_tree(&self.client, &self.root, self.levels).finish()).await?;
+        Ok((events, nodes))
     }
 }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use quorate::client::{Client, ClientError, ClientOptions, Subtree, SubtreeItem};
 use quorate::peer::Limits;
 use quorate::{Acl, CreateMode, ErrorCode, ExpectedVersion, Refusal, SeededRng, ZnodePath};
-use quorate_sim::{World, WorldConfig};
+use quorate_sim::{Latency, World, WorldConfig};
 
 use super::support::{FEW_SEEDS, SEEDS, check, check_with};
 
@@ -229,5 +229,27 @@ fn subtree_shows_one_moment_and_misses_no_change_under_faults() {
                 _ => {}
             }
         }
+    });
+}
+
+#[test]
+fn subtree_starts_in_few_round_trips() {
+    let one_way = Duration::from_millis(100);
+    let config = WorldConfig { client_latency: Latency::fixed(one_way), ..WorldConfig::default() };
+    quorate_sim::check_with(0..1, &config, async |world: World| {
+        let client = world.client();
+        let assert_start = async |nodes: usize, round_trips: u32| {
+            let limit = one_way * (2 * round_trips + 1);
+            let paths = world.timeout(limit, next_paths(&mut client.subtree("/users"))).await;
+            assert_eq!(paths.map(|paths| paths.len()), Some(nodes));
+        };
+        client.create("/users/0", "").with_parents().await.unwrap();
+        assert_start(2, 3).await;
+        let mut users = client.multi();
+        for user in 0..300 {
+            users = users.put(format!("/users/{user}"), "").put(format!("/users/{user}/mail"), "");
+        }
+        users.await.unwrap();
+        assert_start(601, 7).await;
     });
 }

@@ -190,7 +190,9 @@ fn rcp_40_children_are_read_in_pages() {
             });
             creates.await.unwrap();
         }
+        let before = world.counters().oracle.reads;
         let (mirror, mut changes) = Mirror::of_children(&client, "/many").await.unwrap();
+        assert!(world.counters().oracle.reads - before <= 50);
         assert_eq!(mirror.nodes().len(), 3_001);
         client.create("/many/more", "").await.unwrap();
         assert_eq!(created(next(&mut changes).await), "/many/more=");
@@ -285,5 +287,21 @@ fn mirror_ends_with_its_session_and_leaves_no_watch() {
         client.close().await.unwrap();
         let ended = Mirror::of_tree(&client, "/app").await.map(drop);
         assert_eq!(ended, Err(RecipeError::Client(ClientError::Closed)));
+    });
+}
+
+#[test]
+fn copy_has_nodes_without_data_and_more_data_than_fits_into_one_answer() {
+    check(0..1, async |world: World| {
+        let client = world.client();
+        client.create("/app/none/empty", "").with_parents().await.unwrap();
+        for number in 0..5 {
+            client.put(format!("/app/{number}"), vec![number; 900 << 10]).await.unwrap();
+        }
+        let (mirror, _changes) = Mirror::of_tree(&client, "/app").await.unwrap();
+        assert_eq!(mirror.nodes().len(), 8);
+        for (path, node) in mirror.nodes().iter() {
+            assert!(*node == client.get(path).await.unwrap(), "{path} differs");
+        }
     });
 }
