@@ -374,7 +374,7 @@ impl Client {
         self.handle.shared.session()
     }
 
-    /// Returns the largest zxid that the client has seen in an answer.
+    /// Returns the largest zxid that the client has seen in any answer or event. For [`Watch::since`], take it before the read.
     #[must_use]
     pub fn last_seen(&self) -> Zxid {
         self.handle.shared.last_seen()
@@ -539,8 +539,11 @@ impl Watch {
         Self { mode: WatchMode::PersistentRecursive, ..self }
     }
 
-    /// Starts with the first change after `zxid`, for example the zxid of an earlier read. If the servers no longer
-    /// remember that far back, the stream starts with [`WatchItem::Lost`].
+    /// Starts with the first change after `zxid`. If the servers no longer remember that far back, the stream starts with
+    /// [`WatchItem::Lost`].
+    ///
+    /// To continue from a read, take [`Client::last_seen`] **before** that read. After the read, it may already include changes
+    /// that the read has not seen, and the watch would skip them. [`Client::subtree`] does both steps for you.
     pub fn since(self, zxid: Zxid) -> Self {
         Self { start: WatchStart::After(zxid), ..self }
     }

@@ -42,7 +42,8 @@ impl Multi {
         self.write(Write::SetData { path, data, expected })
     }
 
-    /// Creates a persistent node, or replaces its data if it exists, like [`Client::put`].
+    /// Creates a persistent node, or replaces its data if it exists, like [`Client::put`]. With a condition, it acts as a
+    /// [`set`](Self::set): the node must exist.
     pub fn put(self, path: impl Into<RequestPath>, data: impl AsRef<[u8]>) -> Self {
         self.create(path, data, CreateMode::PERSISTENT).with(Condition::OrReplace)
     }
@@ -68,21 +69,27 @@ impl Multi {
         self
     }
 
-    /// Gives the set, delete or check that was added last the condition [`CreatedAt`](Condition::CreatedAt), in place of
+    /// Gives the put, set, delete or check that was added last the condition [`CreatedAt`](Condition::CreatedAt), in place of
     /// any other.
     pub fn if_created_at(self, czxid: Zxid) -> Self {
         self.with(Condition::CreatedAt(czxid))
     }
 
-    /// Gives the set, delete or check that was added last the condition [`ModifiedAt`](Condition::ModifiedAt), in place of
+    /// Gives the put, set, delete or check that was added last the condition [`ModifiedAt`](Condition::ModifiedAt), in place of
     /// any other.
     pub fn if_modified_at(self, mzxid: Zxid) -> Self {
         self.with(Condition::ModifiedAt(mzxid))
     }
 
-    fn with(self, condition: Condition) -> Self {
+    fn with(mut self, condition: Condition) -> Self {
         // Without an operation, the condition belongs to none, and the servers refuse the transaction.
         let last = self.writes.len().checked_sub(1).unwrap_or(usize::MAX);
+        if self.conditions.of(last) == Some(Condition::OrReplace)
+            && let Some(put) = self.writes.last_mut()
+            && let Write::Create { path, data, .. } = put
+        {
+            *put = Write::SetData { path: path.clone(), data: data.take(), expected: ExpectedVersion::Any };
+        }
         Self { conditions: self.conditions.with(last, condition), ..self }
     }
 

@@ -31,7 +31,9 @@ pub struct Servers {
 #[non_exhaustive]
 pub enum InvalidServers {
     /// An address is not of the form `host:port`.
-    #[error("{0:?} is not an address of the form host:port; separate several addresses by commas")]
+    #[error(
+        "{0:?} is not an address of the form host:port with a port from 1 to 65535; separate several addresses by commas"
+    )]
     Address(String),
     /// The path after the addresses is invalid.
     #[error("the path after the servers is invalid: {0}")]

@@ -382,6 +382,8 @@ impl ServerBuilder {
     /// Sets the session timeout of the clients of [`Server::client`](super::Server::client) and
     /// [`Server::coordinate`](super::Server::coordinate); 10 seconds by default. After that time, the locks and shards of a
     /// dead process pass on.
+    ///
+    /// The leader grants at most [`Timing::session_max`], which is 60 seconds by default. For more, raise that on all servers.
     pub fn session_timeout(mut self, timeout: Duration) -> Self {
         self.client_options.session_timeout = timeout;
         self

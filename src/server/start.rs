@@ -95,6 +95,16 @@ impl ServerBuilder {
         run_on(thread.as_ref(), start.run().boxed()).await.ok_or(StopReason::Aborted)?
     }
 
+    fn warn_of_capped_sessions(&self, config: &PeerConfig) {
+        let (asked, max) = (self.client_options.session_timeout, config.timing.session_max);
+        if asked > max {
+            tracing::warn!(
+                "sessions get a timeout of {max:?}, not the `session_timeout` of {asked:?}; lower that, or raise \
+                 `Timing::session_max` on all servers"
+            );
+        }
+    }
+
     fn needs_runtime_of_host(&self) -> bool {
         // Paused time jumps to the next timer whenever the host waits for another thread, so each of its timeouts would expire.
         self.has_parts_of_host() || is_time_paused() && check_runtime().is_ok()
@@ -208,6 +218,7 @@ impl Start {
                 Some((config, peers)) => self.with_list(config, peers).await?,
                 None => self.with_seeds().await?,
             };
+        settings.warn_of_capped_sessions(&config.peer);
         let (list, dir) = (list.as_ref(), (!settings.has_own_storage()).then_some(&*settings.dir));
         let observer =
             self.platform.observe(StartingServer { config: &config.peer, list, dir, storage: &mut storage });

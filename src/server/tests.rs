@@ -127,6 +127,7 @@ async fn wrong_settings_are_named_and_leave_no_directory() {
     for (builder, expected) in [
         (Server::builder(&dir.0), "set `address` and `seeds`"),
         (replica().address("app"), "the address \"app\" is not of the form"),
+        (replica().address("127.0.0.1:0"), "a port from 1 to 65535"),
         (replica().address("0.0.0.0:7100"), "pass that to `listen`"),
         (replica().address("app-0.app:7100"), "set a secret"),
         (replica().seeds(["a:1,b:2"]), "the seed \"a:1,b:2\""),

@@ -20,8 +20,11 @@ pub enum ErrorCode {
     /// The operation is not implemented.
     #[error("the operation is not implemented")]
     Unimplemented = -6,
-    /// An argument is wrong: an invalid path, mode or time to live, or a reserved node.
-    #[error("an argument is wrong: an invalid path, mode, time to live or limit, or a reserved node")]
+    /// The data or the request is too large, or an argument is wrong: an invalid path, mode or time to live, or a reserved node.
+    #[error(
+        "the data is too large (`data_len`, 1 MiB by default), or an argument is wrong: an invalid path, mode, time to live or \
+         limit, or a reserved node"
+    )]
     BadArguments = -8,
     /// A server that should become a voter is not synced, or too few of the other new voters are synced.
     #[error(

@@ -56,7 +56,9 @@ pub(in crate::server) fn settings_of(builder: &ServerBuilder) -> Result<Settings
 }
 
 pub(in crate::server) fn malformed(what: &str, address: &str) -> StartError {
-    StartError::Settings(format!("the {what} {address:?} is not of the form host:port"))
+    StartError::Settings(format!(
+        "the {what} {address:?} is not of the form host:port with a port from 1 to 65535"
+    ))
 }
 
 pub(super) fn checked_voters(voters: usize) -> Result<usize, ReplicaError> {

@@ -18,7 +18,9 @@ pub enum TransportError {
     )]
     NotLoopback(SocketAddr),
     /// A peer's address is not of the form `host:port`.
-    #[error("the address `{address}` of server {peer} is not of the form `host:port`")]
+    #[error(
+        "the address `{address}` of server {peer} is not of the form `host:port` with a port from 1 to 65535"
+    )]
     PeerAddress {
         /// The peer.
         peer: ServerId,

@@ -253,3 +253,26 @@ fn subtree_starts_in_few_round_trips() {
         assert_start(601, 7).await;
     });
 }
+
+#[test]
+fn put_with_a_condition_acts_as_a_set() {
+    check(0..1, async |world: World| {
+        let client = world.client();
+        let first = client.put("/a", "1").await.unwrap().mzxid;
+        let put = |path, data| client.multi().put("/other", "").put(path, data);
+        put("/a", "2").if_modified_at(first).await.unwrap();
+        put("/a", "3").if_created_at(first).await.unwrap();
+        assert_eq!(put("/a", "4").if_modified_at(first).await, Err(refusal(ErrorCode::BadVersion, 1)));
+        assert_eq!(put("/b", "4").if_modified_at(first).await, Err(refusal(ErrorCode::NoNode, 1)));
+        assert_eq!(client.get("/a").await.unwrap().bytes(), "3");
+    });
+}
+
+#[test]
+fn refusal_of_too_much_data_names_that_cause() {
+    check(0..1, async |world: World| {
+        let error = world.client().put("/a", vec![0; 2 << 20]).await.unwrap_err();
+        assert_eq!(error, ErrorCode::BadArguments.into());
+        assert!(error.to_string().contains("too large"), "{error}");
+    });
+}
