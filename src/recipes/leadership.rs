@@ -6,6 +6,7 @@ use futures::future::select;
 use crate::client::{Client, Created, Multi, OneShotWatch};
 use crate::types::{PathError, WriteResult, ZnodePath, Zxid};
 
+use super::exclusion::Kind;
 use super::guard::HasNode;
 use super::guard::{run_while_held, write_while_held};
 use super::place::{LOCK, if_exists, names, retry_until_capacity, sorted};
@@ -74,7 +75,7 @@ impl Leadership {
     ) -> Result<T, RecipeError> {
         let client = &self.lock.client;
         loop {
-            let guard = match retry_until_capacity(client, || self.lock.acquire()).await {
+            let guard = match retry_until_capacity(client, || self.lock.acquire_as(Kind::Candidate)).await {
                 // Another client has deleted the candidate's node.
                 Err(RecipeError::Removed(_)) => continue,
                 guard => guard?,

@@ -3,12 +3,21 @@ use std::time::Duration;
 use crate::client::Client;
 use crate::types::{PathError, ZnodePath};
 
-use super::place::{LOCK, NameMarkers, Place, within};
+use super::exclusion::{Kind, Verdict, verdict};
+use super::place::{Place, if_exists, names, wait_until_deleted, within};
+use super::recheck::changed;
 use super::{Guard, RecipeError};
 
 /// A lock that one client holds at a time, in the order of arrival.
 ///
 /// The lock is not re-entrant: a client that holds it and acquires it again waits for itself.
+///
+/// It counts as a writer of an [`RwLock`](super::RwLock) at the same path, except against its own session. Avoid taking both in
+/// one session, also from different tasks. Such a session does not block itself, but:
+///
+/// - Its second guard excludes the other recipe only as long as its first guard is held.
+/// - It overtakes those that wait for its first guard. Several busy sessions of this kind can starve the others.
+/// - Readers that each ask for the `Lock` get it in turn, while all keep reading.
 ///
 /// It can be shared with processes that use Curator's `InterProcessMutex` at the same path, or kazoo's `Lock` with
 /// `extra_lock_patterns=["-lock-"]`. But do not use Curator and kazoo at the same path: Curator's lock ignores holders
@@ -56,7 +65,7 @@ impl Lock {
     ///
     /// Returns an error if the session ends, or if the servers refuse a request.
     pub async fn acquire(&self) -> Result<Guard, RecipeError> {
-        self.acquire_as(LOCK, LOCK).await
+        self.acquire_as(Kind::Lock).await
     }
 
     /// Like [`acquire`](Self::acquire), but returns `None` if this takes longer than `timeout`.
@@ -75,29 +84,43 @@ impl Lock {
     /// Returns the same errors as [`acquire`](Self::acquire). While the disks are full, it fails with
     /// [`DiskFull`](crate::ErrorCode::DiskFull).
     pub async fn try_acquire(&self) -> Result<Option<Guard>, RecipeError> {
-        self.try_acquire_as(LOCK, LOCK).await
+        self.try_acquire_as(Kind::Lock).await
     }
 
-    /// Creates a contender node whose name has the first marker in `own`. Then waits until no earlier node has a marker
-    /// in `blocking`.
-    pub(super) async fn acquire_as(
-        &self,
-        own: NameMarkers,
-        blocking: NameMarkers,
-    ) -> Result<Guard, RecipeError> {
-        let place = Place::join(&self.client, &self.path, own, &self.name).await?;
-        place.wait_for_turn(blocking).await?;
-        Ok(Guard::new(place))
+    /// Joins the line as a contender of this kind, and waits for its turn.
+    pub(super) async fn acquire_as(&self, kind: Kind) -> Result<Guard, RecipeError> {
+        let Self { client, path, name } = self;
+        let mut place = Place::join(client, path, kind.markers(), name).await?;
+        loop {
+            let names = names(client, path).await?;
+            match verdict(&names, place.path().name()).ok_or_else(|| place.removed())? {
+                Verdict::Hold => return Ok(Guard::new(place)),
+                Verdict::WaitFor(previous) => {
+                    let previous = path.join(previous)?;
+                    // Otherwise each contender would keep the whole line in memory.
+                    drop(names);
+                    wait_until_deleted(client, &previous).await?;
+                }
+                Verdict::WaitForChange => {
+                    if let Some(line) = if_exists(client.children(path).watch().await)?
+                        && verdict(&line.value.names, place.path().name()) == Some(Verdict::WaitForChange)
+                    {
+                        changed(client, line.watch).await?;
+                    }
+                }
+                Verdict::GiveWay => {
+                    place.leave().await?;
+                    place = Place::join(client, path, kind.markers(), name).await?;
+                }
+            }
+        }
     }
 
     /// Like [`acquire_as`](Self::acquire_as), but returns `None` instead of waiting.
-    pub(super) async fn try_acquire_as(
-        &self,
-        own: NameMarkers,
-        blocking: NameMarkers,
-    ) -> Result<Option<Guard>, RecipeError> {
-        let place = Place::try_join(&self.client, &self.path, own, &self.name).await?;
-        if place.previous(blocking).await?.is_none() {
+    pub(super) async fn try_acquire_as(&self, kind: Kind) -> Result<Option<Guard>, RecipeError> {
+        let place = Place::try_join(&self.client, &self.path, kind.markers(), &self.name).await?;
+        let names = names(&self.client, &self.path).await?;
+        if verdict(&names, place.path().name()).ok_or_else(|| place.removed())? == Verdict::Hold {
             return Ok(Some(Guard::new(place)));
         }
         place.leave().await?;

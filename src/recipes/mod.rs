@@ -41,6 +41,7 @@ mod barrier;
 mod config;
 mod double_barrier;
 mod error;
+mod exclusion;
 mod group;
 mod guard;
 mod leadership;

@@ -188,15 +188,6 @@ impl Place {
         Ok(Self { client: client.clone(), parent: parent.clone(), node })
     }
 
-    /// Waits until no contender of the `blocking` kinds is ahead in line. Wakes only when the nearest such contender
-    /// leaves.
-    pub(super) async fn wait_for_turn(&self, blocking: NameMarkers) -> Result<(), RecipeError> {
-        while let Some(previous) = self.previous(blocking).await? {
-            wait_until_deleted(&self.client, &previous).await?;
-        }
-        Ok(())
-    }
-
     /// Waits until fewer than `limit` contenders of these kinds are in front. Wakes whenever a contender joins or leaves.
     pub(super) async fn wait_for_fewer(&self, limit: usize, kinds: NameMarkers) -> Result<(), RecipeError> {
         loop {
@@ -207,13 +198,6 @@ impl Place {
             }
             changed(&self.client, found.watch).await?;
         }
-    }
-
-    /// Returns the nearest contender of these kinds in front of this one.
-    pub(super) async fn previous(&self, blocking: NameMarkers) -> Result<Option<ZnodePath>, RecipeError> {
-        let names = names(&self.client, &self.parent).await?;
-        let previous = self.in_front(&names, blocking)?.pop();
-        Ok(previous.map(|name| self.parent.join(name)).transpose()?)
     }
 
     /// Returns how many contenders of these kinds are in front of this one.
@@ -236,7 +220,7 @@ impl Place {
         Ok(in_front.map(|(_, name)| name).collect())
     }
 
-    fn removed(&self) -> RecipeError {
+    pub(super) fn removed(&self) -> RecipeError {
         RecipeError::Removed(self.path().clone())
     }
 
@@ -369,8 +353,13 @@ pub(super) fn sorted<'a>(names: &'a [Box<str>], kinds: NameMarkers) -> Vec<(u64,
     found
 }
 
+/// Returns the part of a contender's name that stands for its session. For other libraries, it differs for each node.
+pub(super) fn session_in(name: &str) -> &str {
+    name.strip_prefix("_c_").and_then(|id| id.get(.."01234567-89ab-cdef".len())).unwrap_or(name)
+}
+
 /// Splits a node name into its prefix and the sequence number that the servers have appended.
-fn sequence(name: &str) -> Option<(&str, u64)> {
+pub(super) fn sequence(name: &str) -> Option<(&str, u64)> {
     let start = name.trim_end_matches(|last: char| last.is_ascii_digit());
     let digits = name.get(start.len()..).filter(|digits| digits.len() >= SEQUENCE_DIGITS)?;
     Some((start, digits.parse().ok()?))

@@ -4,24 +4,16 @@ use std::time::Duration;
 use crate::client::Client;
 use crate::types::PathError;
 
-use super::place::{NameMarkers, within};
+use super::exclusion::Kind;
+use super::place::within;
 use super::{Guard, Lock, RecipeError};
-
-/// The markers that Curator and kazoo put in the node names of readers.
-const READERS: NameMarkers = &["-__READ__", "__rlock__"];
-
-/// The markers that Curator and kazoo put in the node names of writers. A reader waits only for writers.
-const WRITERS: NameMarkers = &["-__WRIT__", "__lock__"];
-
-/// The markers of both writers and readers. A writer waits for both.
-const ALL: NameMarkers = &["-__WRIT__", "__lock__", "-__READ__", "__rlock__"];
 
 /// A lock that is held either by any number of readers or by one writer. Clients acquire it in the order of arrival.
 ///
 /// Readers wait only for writers that came before them. The lock is not re-entrant: a client that holds it to write,
 /// and acquires it again, waits for itself. A writer needs no read lock to read, and can become a reader by
 /// [`downgrade`](WriteGuard::downgrade). A reader cannot become a writer, because two readers that both tried would
-/// wait for each other.
+/// wait for each other. A [`Lock`] of another session at the same path counts as a writer; see there for the limits.
 ///
 /// Curator or kazoo clients can share the lock if they use the same path. Never use both: they do not exclude each other. For
 /// kazoo, the client needs [persistent parents](Client::with_persistent_parents). With Curator, use
@@ -69,7 +61,7 @@ impl RwLock {
     ///
     /// Returns an error if the session ends, or if the servers refuse a request.
     pub async fn read(&self) -> Result<Guard, RecipeError> {
-        self.0.acquire_as(READERS, WRITERS).await
+        self.0.acquire_as(Kind::Reader).await
     }
 
     /// Like [`read`](Self::read), but returns `None` if this takes longer than `timeout`.
@@ -87,7 +79,7 @@ impl RwLock {
     ///
     /// Returns the same errors as [`read`](Self::read).
     pub async fn try_read(&self) -> Result<Option<Guard>, RecipeError> {
-        self.0.try_acquire_as(READERS, WRITERS).await
+        self.0.try_acquire_as(Kind::Reader).await
     }
 
     /// Waits until this client can write: until all clients that came before it have released the lock. Dropping the
@@ -97,7 +89,7 @@ impl RwLock {
     ///
     /// Returns an error if the session ends, or if the servers refuse a request.
     pub async fn write(&self) -> Result<WriteGuard, RecipeError> {
-        Ok(self.writer(self.0.acquire_as(WRITERS, ALL).await?))
+        Ok(self.writer(self.0.acquire_as(Kind::Writer).await?))
     }
 
     /// Like [`write`](Self::write), but returns `None` if this takes longer than `timeout`.
@@ -115,7 +107,7 @@ impl RwLock {
     ///
     /// Returns the same errors as [`write`](Self::write).
     pub async fn try_write(&self) -> Result<Option<WriteGuard>, RecipeError> {
-        Ok(self.0.try_acquire_as(WRITERS, ALL).await?.map(|guard| self.writer(guard)))
+        Ok(self.0.try_acquire_as(Kind::Writer).await?.map(|guard| self.writer(guard)))
     }
 
     fn writer(&self, guard: Guard) -> WriteGuard {

@@ -13,6 +13,7 @@ mod keys;
 mod leadership;
 mod locks;
 mod mirror;
+mod mixed_locks;
 mod queues;
 mod registrations;
 mod reused_paths;
