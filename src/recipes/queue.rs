@@ -7,7 +7,9 @@ use futures::FutureExt as _;
 use futures::future::{Either, select};
 
 use crate::client::{Client, ClientError, Multi, WatchItem, WatchStream};
-use crate::types::{CreateMode, ErrorCode, ExpectedVersion, PathError, WatchEventKind, ZnodePath, Zxid};
+use crate::types::{
+    AclEntry, CreateMode, ErrorCode, ExpectedVersion, PathError, WatchEventKind, Write, ZnodePath, Zxid,
+};
 
 use super::line::{Line, local_turn};
 use super::place::{Place, if_readable, names};
@@ -99,11 +101,7 @@ impl Queue {
     /// Returns [`Full`](RecipeError::Full) if the queue has as many items as its bound allows. Returns an error if the
     /// session ends or the servers refuse a request.
     pub async fn put(&self, data: impl AsRef<[u8]>) -> Result<(), RecipeError> {
-        let due = match millis(self.delay) {
-            0 => String::new(),
-            delay => format!("{}-", self.now().saturating_add(delay)),
-        };
-        let path = self.entries.join(&format!("entry-{:03}-{due}", self.priority))?;
+        let path = self.new_entry(self.priority.into(), self.delay)?;
         let Some(bound) = self.bound else {
             return Ok(self
                 .client
@@ -157,6 +155,15 @@ impl Queue {
             entries: BTreeSet::new(),
             taken: BTreeSet::new(),
         }
+    }
+
+    /// Returns the path for a new item, without its sequence number.
+    fn new_entry(&self, priority: u16, delay: Duration) -> Result<ZnodePath, PathError> {
+        let due = match millis(delay) {
+            0 => String::new(),
+            delay => format!("{}-", self.now().saturating_add(delay)),
+        };
+        self.entries.join(&format!("entry-{priority:03}-{due}"))
     }
 
     /// Returns the wall clock, in milliseconds since 1970.
@@ -233,7 +240,7 @@ impl Consumer {
                     select(pin!(line.wait()), pin!(self.wait_until_none_is_due())).await;
                 }
                 Some(entry) if entry.due <= now => {
-                    let (item, is_contended) = line.look_during(self.claim(entry.name)).await;
+                    let (item, is_contended) = line.look_during(self.claim(entry)).await;
                     self.is_contended = is_contended || matches!(item, Ok(None));
                     if let Some(item) = item? {
                         return Ok(item);
@@ -330,7 +337,8 @@ impl Consumer {
 
     /// Takes this item. Returns `None` if another consumer holds it or has already processed it, or if this client may
     /// not read it.
-    async fn claim(&mut self, name: Box<str>) -> Result<Option<Item>, RecipeError> {
+    async fn claim(&mut self, entry: Entry) -> Result<Option<Item>, RecipeError> {
+        let Entry { name, priority, .. } = entry;
         let Queue { client, entries, taken, .. } = &self.queue;
         let place = Place::claim(client, taken, &name, "").await?;
         let path = entries.join(&name)?;
@@ -342,15 +350,25 @@ impl Consumer {
             self.entries.retain(|entry| entry.name != name);
             return Ok(None);
         };
-        Ok(Some(Item { guard: Guard::new(place), path, created: found.stat.czxid, data: found.bytes() }))
+        Ok(Some(Item {
+            guard: Guard::new(place),
+            queue: self.queue.clone(),
+            priority,
+            path,
+            created: found.stat.czxid,
+            data: found.bytes(),
+        }))
     }
 }
 
-/// An item that this client is processing. If it is dropped, the item returns to its original position in the queue.
+/// An item that this client is processing. If it is dropped, the item returns to its original position in the queue, and
+/// is taken again at once. So call [`retry_after`](Self::retry_after) for an item that has failed.
 #[derive(Debug)]
 #[must_use = "dropping the item returns it to the queue"]
 pub struct Item {
     guard: Guard,
+    queue: Queue,
+    priority: u16,
     path: ZnodePath,
     /// The zxid that created the item's node. The path does not identify the item: the numbers of items start again when
     /// their empty parent is deleted.
@@ -397,10 +415,41 @@ impl Item {
     ///
     /// Returns the same errors as [`done`](Self::done).
     pub async fn done_with(self, add: impl FnOnce(Multi) -> Multi) -> Result<(), RecipeError> {
-        let delete =
-            |multi: Multi| multi.delete(&self.path, ExpectedVersion::Any).if_created_at(self.created);
-        self.guard.write(|multi| delete(add(multi))).await.map(drop)
+        self.guard.write(|multi| self.delete_in(add(multi))).await.map(drop)
     }
+
+    /// Puts the item back with a [delay](Queue::with_delay), in one transaction, so that other items are processed meanwhile.
+    /// The item keeps its data, ACL and priority, and counts as a new arrival. This also works in a full queue.
+    ///
+    /// # Errors
+    ///
+    /// Returns the same errors as [`done`](Self::done). Fails with [`NoAuth`](ErrorCode::NoAuth) if this client may not add
+    /// items, or cannot copy the item's ACL: one with `digest` identities needs the permission ADMIN.
+    #[doc(alias("nack", "requeue"))]
+    pub async fn retry_after(self, delay: Duration) -> Result<(), RecipeError> {
+        let (acl, _) = self.queue.client.acl(&self.path).await?;
+        if acl.entries().iter().any(is_redacted) {
+            return Err(ClientError::from(ErrorCode::NoAuth).into());
+        }
+        let path = (&self.queue.new_entry(self.priority, delay)?).into();
+        let again = Write::Create {
+            path,
+            data: Some(self.data.clone()),
+            acl,
+            mode: CreateMode::PERSISTENT_SEQUENTIAL,
+        };
+        // The deletion comes first, so that a quota has space for the copy.
+        self.guard.write(|multi| self.delete_in(multi).write(again)).await.map(drop)
+    }
+
+    fn delete_in(&self, multi: Multi) -> Multi {
+        multi.delete(&self.path, ExpectedVersion::Any).if_created_at(self.created)
+    }
+}
+
+/// Returns whether the servers have hidden the hash of a password.
+fn is_redacted(entry: &AclEntry) -> bool {
+    &*entry.identity.scheme == "digest" && entry.identity.id.ends_with(":x")
 }
 
 fn millis(duration: Duration) -> i64 {

@@ -4,7 +4,7 @@ use futures::future::join_all;
 
 use quorate::client::{Client, ClientOptions};
 use quorate::recipes::{Consumer, Loss, Queue, RecipeError};
-use quorate::{CreateMode, ErrorCode, SeededRng};
+use quorate::{Acl, AclEntry, CreateMode, ErrorCode, Permissions, SeededRng};
 use quorate_sim::{Process, World};
 
 use super::support::{
@@ -220,5 +220,54 @@ fn each_item_is_finished_exactly_once_although_consumers_and_servers_fail() {
         world.sleep(TIMEOUT * 2).await;
         assert_nothing_left(&world, &client).await;
         assert_eq!(client.children("/jobs/entries").await.unwrap().names, Vec::<Box<str>>::new());
+    });
+}
+
+#[test]
+fn retried_item_lets_others_pass_and_returns_once_with_its_priority() {
+    check(0..2, async |world: World| {
+        let queue = queue(&world.client()).with_bound(3);
+        queue.with_priority(1).put("failing").await.unwrap();
+        for data in ["first", "second"] {
+            queue.put(data).await.unwrap();
+        }
+        let mut consumer = queue.consumer();
+        consumer.take().await.unwrap().retry_after(TIMEOUT).await.unwrap();
+        for expected in ["first", "failing", "second"] {
+            let item = consumer.take().await.unwrap();
+            assert_eq!(item.data(), expected);
+            item.done().await.unwrap();
+            world.sleep(TIMEOUT).await;
+        }
+        assert!(world.timeout(TIMEOUT, consumer.take()).await.is_none());
+    });
+}
+
+#[test]
+fn retry_keeps_the_acl_or_changes_nothing() {
+    check(0..1, async |world: World| {
+        let client = world.client();
+        client.add_auth("digest", "ann:secret").await.unwrap();
+        queue(&client.with_default_acl(Acl::creator_only())).put("private").await.unwrap();
+        let only_item = async || {
+            let names = client.children("/jobs/entries").await.unwrap().names;
+            assert_eq!(names.len(), 1);
+            format!("/jobs/entries/{}", names[0])
+        };
+        let (acl, _) = client.acl(only_item().await).await.unwrap();
+        let mut consumer = queue(&client).consumer();
+        consumer.take().await.unwrap().retry_after(Duration::ZERO).await.unwrap();
+        let path = only_item().await;
+        assert_eq!(client.acl(&path).await.unwrap().0, acl);
+
+        let lost = consumer.take().await.unwrap();
+        client.delete(lost.guard().path()).await.unwrap();
+        assert!(matches!(lost.retry_after(TIMEOUT).await, Err(RecipeError::Removed(_))));
+
+        let read_only = AclEntry { permissions: Permissions::READ, ..acl.entries()[0].clone() };
+        client.set_acl(&path, Acl::new(vec![read_only])).await.unwrap();
+        let refused = consumer.take().await.unwrap().retry_after(TIMEOUT).await;
+        assert_eq!(refused, Err(RecipeError::Client(ErrorCode::NoAuth.into())));
+        assert_eq!(only_item().await, path);
     });
 }
