@@ -58,7 +58,7 @@ pub enum RecipeError {
     /// The other users of the path have another number of shards. Nothing was changed.
     #[error(
         "{path} has {stored} shards, but this process was given {own}; correct the number. To change it, stop all \
-         processes that use the path, delete it, and start them with the new number. A rollout would give some keys two owners"
+         processes that use the path, and start them with the new number and a new path. A rollout would give some keys two owners"
     )]
     #[non_exhaustive]
     OtherShardCount {

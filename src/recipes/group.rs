@@ -97,6 +97,16 @@ impl GroupMember {
         }
     }
 
+    /// Returns whether a list from [`Members`] has this member, with the same data.
+    pub(super) fn is_in(&self, members: &[Self]) -> bool {
+        members.get(members.partition_point(|other| other.order() < self.order())) == Some(self)
+    }
+
+    /// Returns the key by which members are sorted.
+    pub(super) const fn order(&self) -> (Zxid, &ZnodePath) {
+        (self.joined, &self.path)
+    }
+
     /// Returns the member's data.
     ///
     /// # Errors
@@ -177,7 +187,7 @@ impl Members {
         let nodes = mirror.nodes();
         let children = nodes.iter().filter(|(path, _)| **path != self.path);
         let mut members: Vec<_> = children.map(|(path, node)| GroupMember::new(path, node)).collect();
-        members.sort_by(|one, other| (one.joined, &one.path).cmp(&(other.joined, &other.path)));
+        members.sort_by(|one, other| one.order().cmp(&other.order()));
         let differs = members != self.members;
         self.members = members;
         Ok(differs)

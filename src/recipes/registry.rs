@@ -3,12 +3,13 @@ use std::future::Future;
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use twox_hash::XxHash3_64;
 
 use crate::client::Client;
 use crate::types::{PathError, ZnodePath};
 
 use super::group::Wait;
-use super::{Group, Members, RecipeError, Registration, RegistrationDriver};
+use super::{Group, GroupMember, Members, RecipeError, Registration, RegistrationDriver};
 
 /// Services, and the instances that serve them. Programs that use Curator's `x-discovery` at the same path share the
 /// registry.
@@ -104,7 +105,9 @@ impl Registry {
         Ok(Instances {
             client: self.client.clone(),
             members: group.members(),
+            decoded: Vec::new(),
             instances: Vec::new(),
+            sources: Vec::new(),
             last: None,
         })
     }
@@ -169,13 +172,18 @@ impl ServiceInstance {
 
 /// The instances of a service, kept up to date by one watch, with methods that choose one of them.
 ///
-/// Choosing an instance sends no request unless the instances have changed.
+/// Choosing an instance sends no request unless the instances have changed. Among equally good instances, each session has
+/// its own preference, so that clients spread.
 #[derive(Debug)]
 pub struct Instances {
     client: Client,
     members: Members,
+    /// The members when they were last decoded.
+    decoded: Vec<GroupMember>,
     /// The enabled instances, ordered by id.
     instances: Vec<ServiceInstance>,
+    /// The member of each of these instances.
+    sources: Vec<GroupMember>,
     /// The id of the instance that was chosen last.
     last: Option<String>,
 }
@@ -224,7 +232,7 @@ impl Instances {
     pub async fn sticky(&mut self) -> Result<Option<&ServiceInstance>, RecipeError> {
         self.current().await?;
         let same = self.instances.iter().position(|instance| Some(&instance.id) == self.last.as_ref());
-        Ok(self.choose(same.unwrap_or_else(|| self.next())))
+        Ok(self.choose(same.unwrap_or_else(|| self.least(|_| ()))))
     }
 
     /// Chooses the instance for which `load` returns the smallest value. The load may be a number in the payload, or
@@ -238,8 +246,7 @@ impl Instances {
         load: impl Fn(&ServiceInstance) -> L,
     ) -> Result<Option<&ServiceInstance>, RecipeError> {
         self.current().await?;
-        let least = self.instances.iter().enumerate().min_by_key(|(_, instance)| load(instance));
-        Ok(self.choose(least.map_or(0, |(at, _)| at)))
+        Ok(self.choose(self.least(load)))
     }
 
     fn choose(&mut self, at: usize) -> Option<&ServiceInstance> {
@@ -250,23 +257,42 @@ impl Instances {
 
     /// Returns the index of the instance after the one that was chosen last.
     fn next(&self) -> usize {
-        let next = match &self.last {
-            Some(last) => self.instances.partition_point(|instance| instance.id <= *last),
-            // Start at an index derived from the session id, so that clients do not all begin with the same instance.
-            None => self.client.session_id().map_or(0, |session| session.as_u64() as usize),
-        };
+        let Some(last) = &self.last else { return self.least(|_| ()) };
+        let next = self.instances.partition_point(|instance| instance.id <= *last);
         next.checked_rem(self.instances.len()).unwrap_or(0)
     }
 
-    fn decode(&mut self) {
-        let decode = |member: &super::GroupMember| match member.json::<ServiceInstance>() {
-            Ok(instance) => Some(instance).filter(|instance| instance.enabled),
-            Err(error) => {
-                tracing::warn!(path = %member.path, %error, "ignored a node that describes no service instance");
-                None
-            }
+    /// Returns the index of the instance with the least load. A hash of the session and the instance breaks ties.
+    fn least<L: Ord>(&self, load: impl Fn(&ServiceInstance) -> L) -> usize {
+        let session = self.client.session_id().map_or(0, |session| session.as_u64());
+        let seed = XxHash3_64::oneshot(&session.to_le_bytes());
+        let rank = |instance: &ServiceInstance| {
+            (load(instance), XxHash3_64::oneshot_with_seed(seed, instance.id.as_bytes()))
         };
-        self.instances = self.members.known().iter().filter_map(decode).collect();
-        self.instances.sort_by(|one, other| one.id.cmp(&other.id));
+        self.instances.iter().enumerate().min_by_key(|(_, instance)| rank(instance)).map_or(0, |(at, _)| at)
+    }
+
+    /// Decodes the members that are new or have changed.
+    fn decode(&mut self) {
+        let members = self.members.known();
+        let mut enabled: Vec<_> = self.instances.drain(..).zip(self.sources.drain(..)).collect();
+        enabled.retain(|(_, source)| source.is_in(members));
+        for member in members.iter().filter(|member| !member.is_in(&self.decoded)) {
+            match member.json::<ServiceInstance>() {
+                Ok(instance) if instance.enabled => enabled.push((instance, member.clone())),
+                Ok(_) => {}
+                Err(error) => {
+                    tracing::warn!(path = %member.path, %error, "ignored a node that describes no service instance");
+                }
+            }
+        }
+        enabled.sort_by(|(one, source), (other, other_source)| {
+            (&one.id, source.order()).cmp(&(&other.id, other_source.order()))
+        });
+        for (instance, source) in enabled {
+            self.instances.push(instance);
+            self.sources.push(source);
+        }
+        self.decoded = members.to_vec();
     }
 }

@@ -107,18 +107,20 @@ impl Shards {
             return Err(RecipeError::ShardCount { count, max: Self::MAX_COUNT });
         }
         let (client, path) = (client.without_timeout(), ZnodePath::parse(path)?);
+        let seed = XxHash3_64::oneshot(path.as_str().as_bytes());
         Ok(Self {
             client,
             path,
             count,
             grace: Duration::ZERO,
-            strategy: Arc::new(balance),
+            strategy: Arc::new(move |members, owners| strategy::balance_with_seed(seed, members, owners)),
             awaits_work: false,
             local: Arc::default(),
         })
     }
 
-    /// Replaces the function that assigns the shards; by default it is [`balance`]. Give all members the same one.
+    /// Replaces the function that assigns the shards. Give all members the same one. The default is [`balance`], except that a
+    /// hash of the path and the address breaks ties.
     ///
     /// It gets the addresses of the members, at least one, and for each shard the index of the member that has it so far. It
     /// returns the index of the new member for each shard. It is called whenever the members or the target have changed, so it must

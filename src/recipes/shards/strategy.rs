@@ -1,9 +1,21 @@
 use std::cmp::Reverse;
 
+use twox_hash::XxHash3_64;
+
 /// The default [strategy](super::Shards::strategy) for shards. The members' counts differ by at most one, and no assignment
 /// with that property moves fewer shards.
 #[must_use]
 pub fn balance(members: &[String], owners: &[Option<usize>]) -> Vec<usize> {
+    balance_by(members, owners, |_| 0)
+}
+
+/// Like [`balance`], but a hash of `seed` and the address breaks ties. So sets of shards with different seeds prefer different members.
+pub(super) fn balance_with_seed(seed: u64, members: &[String], owners: &[Option<usize>]) -> Vec<usize> {
+    balance_by(members, owners, |address| XxHash3_64::oneshot_with_seed(seed, address.as_bytes()))
+}
+
+/// Balances the shards. Among members with equal counts, prefers that with the smallest `rank`.
+fn balance_by(members: &[String], owners: &[Option<usize>], rank: impl Fn(&String) -> u64) -> Vec<usize> {
     let Some(share) = owners.len().checked_div(members.len()) else { return Vec::new() };
     let mut counts = vec![0_usize; members.len()];
     for owner in owners.iter().flatten() {
@@ -11,7 +23,7 @@ pub fn balance(members: &[String], owners: &[Option<usize>]) -> Vec<usize> {
     }
     // The remainder goes to those that have the most already.
     let mut ranking: Vec<_> = (0..members.len()).collect();
-    ranking.sort_by_key(|member| Reverse(counts.get(*member)));
+    ranking.sort_by_key(|member| (Reverse(counts.get(*member)), members.get(*member).map(&rank)));
     let mut room = vec![share; members.len()];
     for member in ranking.into_iter().take(owners.len() % members.len()) {
         room.get_mut(member).into_iter().for_each(|room| *room += 1);

@@ -1,6 +1,8 @@
+use std::collections::BTreeSet;
+
 use futures::FutureExt as _;
 
-use quorate::client::ClientOptions;
+use quorate::client::{Client, ClientOptions};
 use quorate::recipes::{Group, Instances, RecipeError, Registry};
 use quorate_sim::World;
 
@@ -151,7 +153,7 @@ fn registry_shares_its_instances_with_curator_and_chooses_between_them() {
         mail.changed().await.unwrap();
         assert_eq!(mail.least_loaded(load).await.unwrap().unwrap().id, "9b2223ae");
         client.delete("/services/mail/9b2223ae").await.unwrap();
-        assert_eq!(mail.sticky().await.unwrap().unwrap().id, "a");
+        assert!(["a", "b"].contains(&&*mail.sticky().await.unwrap().unwrap().id));
 
         client.delete("/services/mail/other").await.unwrap();
         drop((registrations, mail));
@@ -168,5 +170,48 @@ fn data_of_another_type_is_an_error_of_that_member_only() {
         let found = members.changed().await.unwrap();
         assert_eq!(found[0].json::<u32>(), Ok(1));
         assert!(matches!(found[1].json::<u32>(), Err(RecipeError::Undecodable { .. })));
+    });
+}
+
+async fn add_instance(client: &Client, id: &str) {
+    let instance = Registry::new(client, "/services").unwrap().instance("mail", id, "10.0.0.1");
+    client.create(format!("/services/mail/{id}"), instance.json()).with_parents().await.unwrap();
+}
+
+#[test]
+fn clients_of_a_removed_instance_spread_over_equally_good_ones() {
+    check(0..1, async |world: World| {
+        let owner = world.client();
+        add_instance(&owner, "a").await;
+        let mut views = Vec::new();
+        for _ in 0..24 {
+            let client = world.client();
+            let mut mail = Registry::new(&client, "/services").unwrap().instances("mail").unwrap();
+            assert_eq!(mail.sticky().await.unwrap().unwrap().id, "a");
+            views.push((client, mail));
+        }
+        for id in ["b", "c", "d"] {
+            add_instance(&owner, id).await;
+        }
+        owner.delete("/services/mail/a").await.unwrap();
+        let (mut sticky, mut idle) = (BTreeSet::new(), BTreeSet::new());
+        for (client, mut mail) in views {
+            client.sync().await.unwrap();
+            sticky.insert(mail.sticky().await.unwrap().unwrap().id.clone());
+            idle.insert(mail.least_loaded(|_| 0).await.unwrap().unwrap().id.clone());
+        }
+        assert_eq!((sticky.len(), idle.len()), (3, 3));
+    });
+}
+
+#[test]
+fn unchanged_instance_is_not_decoded_again() {
+    check(0..1, async |world: World| {
+        let client = world.client();
+        add_instance(&client, "b").await;
+        let mut mail = Registry::new(&client, "/services").unwrap().instances("mail").unwrap();
+        let allocation = mail.current().await.unwrap()[0].address.as_ptr();
+        add_instance(&client, "a").await;
+        assert_eq!(mail.changed().await.unwrap()[1].address.as_ptr(), allocation);
     });
 }

@@ -1,6 +1,6 @@
 //! Shards: who owns what while members come, go and fail.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::future::pending;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -252,5 +252,31 @@ fn wrong_counts_and_an_invalid_strategy_are_errors() {
             matches!(failed, Err(RecipeError::OtherShardCount { own: 11, stored: 10, .. })),
             "{failed:?}"
         );
+    });
+}
+
+#[test]
+fn small_sets_of_a_member_that_leaves_spread_over_the_others() {
+    check(0..1, async |world: World| {
+        let working = Arc::new(Mutex::new(BTreeSet::new()));
+        let mut clients = Vec::new();
+        for address in ["a", "b", "c", "d"] {
+            let client = world.client();
+            for set in 0..12 {
+                let shards = Shards::new(&client, format!("/set-{set}"), 1).unwrap();
+                let working = Arc::clone(&working);
+                let work = move |_| {
+                    working.lock().unwrap().insert(address);
+                    pending()
+                };
+                world.spawn(async move { shards.serve(address, work).await });
+            }
+            clients.push(client);
+            world.sleep(TIMEOUT).await;
+        }
+        assert_eq!(working.lock().unwrap().len(), 1, "a placed shard has moved");
+        clients[0].close().await.unwrap();
+        world.sleep(TIMEOUT).await;
+        assert_eq!(working.lock().unwrap().len(), 4);
     });
 }
