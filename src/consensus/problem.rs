@@ -201,6 +201,16 @@ pub enum EnsembleProblem {
         /// The error of serde.
         cause: String,
     },
+    /// A client of this server uses a live configuration whose node was deleted.
+    #[error(
+        "the configuration in {path:?} was deleted. Running processes keep their last value, but those that start use the \
+         initial one. Create the node again"
+    )]
+    #[non_exhaustive]
+    DeletedConfig {
+        /// The node.
+        path: String,
+    },
     /// This server could not lead, and sat out while another one took over. It reports that until it has served for a minute.
     #[error(
         "server {server} could not lead, and another server has taken over: {cause}. Check its disk, and whether its network loses \

@@ -1,11 +1,14 @@
 //! What the code around a server reports to it, for its health checks and its metrics.
 
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 
+use bytes::Bytes;
 use parking_lot::Mutex;
 
 use crate::peer::EnsembleProblem;
+use crate::types::ZnodePath;
 
 /// Returns why the service is not ready, or `None` if it is.
 pub(crate) type Readiness = Arc<dyn Fn() -> Option<&'static str> + Send + Sync>;
@@ -17,6 +20,8 @@ pub(crate) struct HostState {
     /// One for each `ShardEvent`.
     shard_events: [AtomicU64; 6],
     problems: Mutex<Vec<Weak<EnsembleProblem>>>,
+    /// The last good data of the configurations whose sessions have expired, for their successors.
+    pub(crate) expired_configs: Mutex<BTreeMap<ZnodePath, Bytes>>,
 }
 
 /// Something that happens to a member of shards, or to a job.

@@ -4,12 +4,12 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
+use bytes::Bytes;
 use futures::stream::Stream;
 use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 
-use crate::client::{Background, Client, NodeData};
-use crate::node::HostState;
+use crate::client::{Background, Client, SessionState};
 use crate::peer::EnsembleProblem;
 use crate::types::ZnodePath;
 
@@ -20,6 +20,9 @@ use super::{Mirror, MirrorChange, MirrorChanges, RecipeError};
 ///
 /// After [`follow`](Self::follow), the value keeps itself up to date. After [`open`](Self::open), [`ConfigChanges`] does
 /// that, but only while you poll that stream. While the node does not exist, or its data cannot be decoded, the last valid value is kept.
+///
+/// With the clients of a `Server`, that value also outlasts an expired session: it takes the place of `initial` when the path is
+/// opened again. With other clients, pass the last value as `initial` yourself.
 ///
 /// ```
 /// # use quorate::client::Client;
@@ -76,25 +79,20 @@ impl<T: DeserializeOwned> Config<T> {
     ) -> Result<(Self, ConfigChanges<T>), RecipeError> {
         let path = ZnodePath::parse(path)?;
         let (mirror, changes) = Mirror::of_node(client, &path).await?;
-        let (value, first_error) = match mirror.get(path.as_str()).map(|node| decode(&path, &node)) {
+        let mut source = Source::new(client, path);
+        let found = source.update(mirror.get(source.path.as_str()).map(|node| node.bytes()));
+        let (value, first_error) = match found {
             Some(Ok(value)) => (value, None),
-            other => (initial, other.and_then(Result::err)),
+            other => (source.last_value().unwrap_or(initial), other.and_then(Result::err)),
         };
         let current = Arc::new(Mutex::new(Arc::new(value)));
         let config = Self { current: Arc::clone(&current), _updating: None };
-        let mut changes = ConfigChanges {
-            current,
-            changes,
-            first_error: first_error.clone(),
-            server: client.host_state(),
-            problem: None,
-        };
-        changes.report(first_error.as_ref());
-        Ok((config, changes))
+        Ok((config, ConfigChanges { current, changes, first_error, source }))
     }
 
     /// Like [`open_or_initial`](Self::open_or_initial), but the value keeps itself up to date as long as the session lives.
-    /// Data that cannot be decoded is logged as a warning. With a client of a `Server`, it is also a [problem](crate::Node::problems).
+    /// Data that cannot be decoded is logged as a warning. With a client of a `Server`, it is also a [problem](crate::Node::problems),
+    /// and so is a deletion of the node.
     ///
     /// # Errors
     ///
@@ -145,27 +143,13 @@ pub struct ConfigChanges<T> {
     changes: MirrorChanges,
     /// Why the data could not be decoded at the start, until that is reported.
     first_error: Option<RecipeError>,
-    /// The server of the client, and what it reports while the data cannot be decoded.
-    server: Option<Arc<HostState>>,
-    problem: Option<Arc<EnsembleProblem>>,
+    source: Source,
 }
 
 impl<T: DeserializeOwned> ConfigChanges<T> {
     /// Returns the next value, or `None` once an error has ended the stream. Dropping the future loses no change.
     pub async fn next(&mut self) -> Option<Result<Arc<T>, RecipeError>> {
         poll_fn(|context| Pin::new(&mut *self).poll_next(context)).await
-    }
-
-    fn report(&mut self, error: Option<&RecipeError>) {
-        self.problem = match (&self.server, error) {
-            (Some(server), Some(RecipeError::Undecodable { path, reason })) => {
-                Some(server.add_problem(EnsembleProblem::InvalidConfig {
-                    path: path.to_string(),
-                    cause: reason.clone(),
-                }))
-            }
-            _ => None,
-        };
     }
 }
 
@@ -177,20 +161,20 @@ impl<T: DeserializeOwned> Stream for ConfigChanges<T> {
             return Poll::Ready(Some(Err(error)));
         }
         loop {
-            let (path, node) = match ready!(Pin::new(&mut self.changes).poll_next(context)) {
-                Some(Ok(MirrorChange::Created(path, node) | MirrorChange::Changed(path, node))) => {
-                    (path, node)
+            let data = match ready!(Pin::new(&mut self.changes).poll_next(context)) {
+                Some(Ok(MirrorChange::Created(_, node) | MirrorChange::Changed(_, node))) => {
+                    Some(node.bytes())
                 }
-                Some(Ok(MirrorChange::Deleted(..))) => {
-                    self.report(None);
-                    continue;
-                }
+                Some(Ok(MirrorChange::Deleted(..))) => None,
                 Some(Ok(MirrorChange::Synced)) => continue,
-                Some(Err(error)) => return Poll::Ready(Some(Err(error))),
+                Some(Err(error)) => {
+                    self.source.end();
+                    return Poll::Ready(Some(Err(error)));
+                }
                 None => return Poll::Ready(None),
             };
-            let value = decode(&path, &node).map(Arc::new);
-            self.report(value.as_ref().err());
+            let Some(value) = self.source.update(data) else { continue };
+            let value = value.map(Arc::new);
             if let Ok(value) = &value {
                 *self.current.lock() = Arc::clone(value);
             }
@@ -205,6 +189,59 @@ impl<T> fmt::Debug for ConfigChanges<T> {
     }
 }
 
-fn decode<T: DeserializeOwned>(path: &ZnodePath, node: &NodeData) -> Result<T, RecipeError> {
-    serde_json::from_slice(&node.bytes()).map_err(|error| RecipeError::undecodable(path, error))
+/// The node of a configuration, and what the client's server learns about it.
+struct Source {
+    client: Client,
+    path: ZnodePath,
+    last_good: Option<Bytes>,
+    /// What the server reports while the node has no valid data.
+    problem: Option<Arc<EnsembleProblem>>,
+}
+
+impl Source {
+    fn new(client: &Client, path: ZnodePath) -> Self {
+        let last_good =
+            client.host_state().and_then(|server| server.expired_configs.lock().get(&path).cloned());
+        Self { client: client.clone(), path, last_good, problem: None }
+    }
+
+    /// Decodes the node's new data. Both the data and the result are `None` if the node does not exist.
+    fn update<T: DeserializeOwned>(&mut self, data: Option<Bytes>) -> Option<Result<T, RecipeError>> {
+        let value = data.as_deref().map(serde_json::from_slice::<T>);
+        if let Some(server) = self.client.host_state() {
+            let path = self.path.to_string();
+            let problem = match &value {
+                Some(Ok(_)) => {
+                    self.last_good = data;
+                    server.expired_configs.lock().remove(&self.path);
+                    None
+                }
+                Some(Err(error)) => Some(EnsembleProblem::InvalidConfig { path, cause: error.to_string() }),
+                None if self.last_good.is_some() => Some(EnsembleProblem::DeletedConfig { path }),
+                None => None,
+            };
+            self.problem = problem.map(|problem| server.add_problem(problem));
+        }
+        Some(value?.map_err(|error| RecipeError::undecodable(&self.path, error)))
+    }
+
+    /// Leaves the last good data to the next session, if this one has expired. Otherwise the process is done with that data.
+    fn end(&mut self) {
+        let Some((server, data)) = self.client.host_state().zip(self.last_good.take()) else { return };
+        if self.client.state() == SessionState::Expired {
+            server.expired_configs.lock().insert(self.path.clone(), data);
+        } else {
+            server.expired_configs.lock().remove(&self.path);
+        }
+    }
+
+    fn last_value<T: DeserializeOwned>(&self) -> Option<T> {
+        serde_json::from_slice(self.last_good.as_ref()?).ok()
+    }
+}
+
+impl Drop for Source {
+    fn drop(&mut self) {
+        self.end();
+    }
 }

@@ -6,6 +6,8 @@ use std::sync::Arc;
 use futures::FutureExt as _;
 use futures::channel::oneshot;
 use quorate::client::ClientError;
+use quorate::peer::EnsembleProblem;
+use quorate::recipes::Config;
 use quorate::remote::{ClientBuilder, ConnectError};
 use quorate::service::BoxError;
 use quorate::{Client, Server};
@@ -91,5 +93,45 @@ fn remote_worker_replaces_an_expired_session() {
         worker.rejoin();
         worker.exited().await;
         assert_eq!(admin.get("/key").await.unwrap().bytes(), "new");
+    });
+}
+
+#[test]
+fn last_good_configuration_outlasts_an_expiry_and_a_deletion_is_a_problem() {
+    check(0..1, async |world: World| {
+        let [replica, _second, _third] = Replica::three(&world);
+        let node = replica.node().await;
+        let reports_deletion = async || {
+            world.sleep(seconds(1)).await;
+            node.problems()
+                .await
+                .unwrap()
+                .iter()
+                .any(|it| matches!(it, EnsembleProblem::DeletedConfig { .. }))
+        };
+        let follow = async |client: &Client, path| Config::follow(client, path, 1).await.unwrap();
+        let old = replica.client().await;
+        let _configs = (follow(&old, "/typo").await, follow(&old, "/deleted").await);
+        assert!(!reports_deletion().await);
+        old.multi().put("/typo", "2").put("/deleted", "3").await.unwrap();
+        assert!(!reports_deletion().await);
+        old.put("/typo", "two").await.unwrap();
+        old.delete("/deleted").await.unwrap();
+        assert!(reports_deletion().await);
+
+        replica.host.isolate();
+        world.sleep(seconds(15)).await;
+        replica.host.rejoin();
+        assert_eq!(old.connected().await, Err(ClientError::SessionExpired));
+        let new = replica.client().await;
+        let (typo, deleted) = (follow(&new, "/typo").await, follow(&new, "/deleted").await);
+        assert_eq!((*typo.get(), *deleted.get()), (2, 3));
+        assert!(reports_deletion().await);
+        new.put("/deleted", "4").await.unwrap();
+        assert!(!reports_deletion().await);
+
+        drop(typo);
+        world.sleep(seconds(1)).await;
+        assert_eq!(*follow(&new, "/typo").await.get(), 1);
     });
 }
