@@ -58,11 +58,25 @@ pub(super) struct Checkpoints {
 struct PendingComparison {
     zxid: Zxid,
     is_full: bool,
-    /// The digest without the machines' states, while a task hashes them.
-    partial: Option<Summary>,
-    own: Option<Summary>,
+    own: OwnSummary,
     /// The digest that a quorum has.
     quorum: Option<Summary>,
+}
+
+/// How far this server has come with its part of a comparison.
+#[derive(Debug)]
+enum OwnSummary {
+    /// The zxid is not applied yet.
+    Awaited,
+    /// A task hashes the states of the machines. The summary has all the rest.
+    Hashing(Summary),
+    Known(Summary),
+}
+
+impl PendingComparison {
+    const fn is_answered(&self) -> bool {
+        matches!(self.own, OwnSummary::Known(..))
+    }
 }
 
 impl Checkpoints {
@@ -92,7 +106,7 @@ impl Checkpoints {
 
     /// Removes and returns a comparison for which both digests are known.
     fn take_complete(&mut self) -> Option<PendingComparison> {
-        let at = self.open.iter().position(|open| open.own.is_some() && open.quorum.is_some())?;
+        let at = self.open.iter().position(|open| open.is_answered() && open.quorum.is_some())?;
         self.open.remove(at)
     }
 }
@@ -102,14 +116,14 @@ impl Replica {
     /// [`reach_checkpoint`](Self::reach_checkpoint).
     pub(in crate::peer) fn open_checkpoint(&mut self, core: &Core, zxid: Zxid, is_full: bool) -> bool {
         let open = &mut self.checkpoints.open;
-        if !is_full && open.iter().any(|open| open.is_full && open.own.is_some() && open.quorum.is_none()) {
+        if !is_full && open.iter().any(|open| open.is_full && open.is_answered() && open.quorum.is_none()) {
             self.start_check.iter_mut().for_each(StartCheck::handle_disagreement);
         }
         // A new request means that the leader has abandoned earlier comparisons that have no result yet.
         open.retain(|open| open.quorum.is_some());
         let is_accepted = zxid >= core.state.applied && open.len() < MAX_OPEN;
         if is_accepted {
-            open.push_back(PendingComparison { zxid, is_full, partial: None, own: None, quorum: None });
+            open.push_back(PendingComparison { zxid, is_full, own: OwnSummary::Awaited, quorum: None });
         }
         is_accepted
     }
@@ -123,15 +137,15 @@ impl Replica {
     pub(in crate::peer) fn reach_checkpoint(&mut self, core: &mut Core) -> Option<LeaderRequest> {
         let zxid = core.state.applied;
         let is_due =
-            |open: &&mut PendingComparison| open.zxid == zxid && open.own.is_none() && open.partial.is_none();
+            |open: &&mut PendingComparison| open.zxid == zxid && matches!(open.own, OwnSummary::Awaited);
         while let Some(checkpoint) = self.checkpoints.open.iter_mut().find(is_due) {
             let summary = Summary::new(&core.state);
             if checkpoint.is_full {
-                checkpoint.partial = Some(summary);
+                checkpoint.own = OwnSummary::Hashing(summary);
                 self.begin_snapshot_with_machines(core);
                 continue;
             }
-            checkpoint.own = Some(summary.clone());
+            checkpoint.own = OwnSummary::Known(summary.clone());
             self.begin_snapshot(core);
             return Some(LeaderRequest::Summary { zxid, summary });
         }
@@ -148,8 +162,9 @@ impl Replica {
         // Servers that have passed over the same command must not confirm each other, or outvote one that has executed it.
         let (mut request, abstains) = (None, self.unconfirmed_error().is_some());
         for open in self.checkpoints.open.iter_mut().filter(|open| open.zxid == zxid) {
-            if let Some(summary) = open.partial.take().map(|partial| partial.with_states(&states)) {
-                open.own = Some(summary.clone());
+            if let OwnSummary::Hashing(partial) = &open.own {
+                let summary = partial.clone().with_states(&states);
+                open.own = OwnSummary::Known(summary.clone());
                 let summary = if abstains { summary.without_states() } else { summary };
                 request = Some(LeaderRequest::Summary { zxid, summary });
             }
@@ -175,11 +190,15 @@ impl Replica {
     /// Returns an error if this server has a different state.
     pub(in crate::peer) fn check_state(&mut self, core: &mut Core) -> Result<bool, Halt> {
         let mut wants_full = false;
-        while let Some(PendingComparison { zxid, is_full, own: Some(own), quorum: Some(quorum), .. }) =
-            self.checkpoints.take_complete()
+        while let Some(PendingComparison {
+            zxid,
+            is_full,
+            own: OwnSummary::Known(own),
+            quorum: Some(quorum),
+        }) = self.checkpoints.take_complete()
         {
             let Checkpoints { verified, other_replies, suspect, other_orders, .. } = &mut self.checkpoints;
-            if let Some(check) = self.start_check.as_mut().filter(|_| is_full) {
+            if is_full && let Some(check) = &mut self.start_check {
                 check.handle_result(zxid, own.is_confirmed_by(&quorum))?;
             }
             if is_full || core.state.machines.is_empty() {
@@ -191,7 +210,8 @@ impl Replica {
             }
             let names: Vec<_> = own.other_replies(&quorum).map(str::to_owned).collect();
             if !names.is_empty() {
-                (*other_replies, wants_full) = (Some((names, core.now.time)), !is_full);
+                *other_replies = Some((names, core.now.time));
+                wants_full = !is_full;
             }
             match own.compare(&quorum) {
                 Verdict::Same => {

@@ -15,23 +15,31 @@ use super::ReplicatedState;
 pub(in crate::peer) struct StartCheck {
     /// Since when the server has had its present leader.
     since: Option<Time>,
-    /// Whether a full comparison has had a result.
-    is_over: bool,
-    /// Whether one has ended without a result under the present leader.
-    has_disagreed: bool,
+    phase: Phase,
     /// The error of the first command that was passed over, and the zxid of the last one.
     passed_over: Option<(MachineError, Zxid)>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+enum Phase {
+    /// The server asks for a full comparison, or takes part in one.
+    #[default]
+    Asking,
+    /// One has ended without a result under the present leader.
+    Undecided,
+    /// One has had a result, which covers all commands that were passed over.
+    Over,
 }
 
 impl StartCheck {
     /// Returns whether a full comparison has ended in which no quorum agreed.
     pub(in crate::peer) const fn has_disagreed(&self) -> bool {
-        self.has_disagreed
+        matches!(self.phase, Phase::Undecided)
     }
 
     /// Returns whether no comparison has had a result, and the present leader has had less than `limit` for it.
     pub(in crate::peer) fn is_waiting(&mut self, now: Time, limit: Duration) -> bool {
-        !self.is_over && now.since(*self.since.get_or_insert(now)) < limit
+        self.phase != Phase::Over && now.since(*self.since.get_or_insert(now)) < limit
     }
 
     /// Returns why the server has to halt if nothing confirms its state.
@@ -62,20 +70,27 @@ impl StartCheck {
     ///
     /// Returns an error if a command was passed over, and the state is not confirmed.
     pub(super) fn handle_result(&mut self, zxid: Zxid, is_confirmed: bool) -> Result<(), MachineError> {
-        if let Some(error) = self.error().filter(|_| !is_confirmed) {
+        if !is_confirmed && let Some(error) = self.error() {
             return Err(error.clone());
         }
         self.passed_over.take_if(|(_, last)| *last <= zxid);
-        self.is_over = self.passed_over.is_none();
+        if self.passed_over.is_none() {
+            self.phase = Phase::Over;
+        }
         Ok(())
     }
 
     /// Handles a full comparison in which no quorum has agreed.
     pub(super) fn handle_disagreement(&mut self) {
-        self.has_disagreed = true;
+        if self.phase == Phase::Asking {
+            self.phase = Phase::Undecided;
+        }
     }
 
     pub(super) fn handle_leader_lost(&mut self) {
-        (self.since, self.has_disagreed) = (None, false);
+        self.since = None;
+        if self.phase == Phase::Undecided {
+            self.phase = Phase::Asking;
+        }
     }
 }
