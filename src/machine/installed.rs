@@ -202,6 +202,12 @@ impl Installed {
         self.slots.get(name).map(|slot| slot.version)
     }
 
+    /// Returns the name and the version in effect of each machine for which the program has a higher version.
+    pub(crate) fn upgradable(&self) -> impl Iterator<Item = (&str, u16)> {
+        let versions = self.slots.iter().map(|(name, slot)| (&**name, slot.version));
+        versions.filter(|(name, version)| self.newest_version(name) > Some(*version))
+    }
+
     pub(crate) fn is_empty(&self) -> bool {
         self.slots.is_empty()
     }

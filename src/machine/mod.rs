@@ -45,7 +45,7 @@ pub(crate) use instance::{Decoded, Rules};
 pub(crate) use program::{Offer, Program, Step};
 pub(crate) use second_copy::Copies;
 pub(crate) use snapshot::{Restoring, Unrestorable, empty_section};
-pub(crate) use task::{EncodedStates, SecondCopies, TaskResult, Unsaved};
+pub(crate) use task::{EncodedStates, Encoding, SecondCopies, TaskResult, Unsaved};
 
 pub use error::MachineError;
 pub use registry::Machines;

@@ -155,10 +155,15 @@ impl Peer {
     /// Takes a snapshot soon if the log is about to fill the disk, or has filled it. `free` is in bytes.
     pub(crate) fn handle_free_space(&mut self, now: Now, free: Option<u64>) {
         self.core.now = now;
-        let is_due = !self.halted && self.replica.make_space(&self.core, free);
-        // Machines are saved only at a full comparison, and the leader starts one by itself only for its own snapshots.
-        if is_due
-            && !self.core.state.machines.is_empty()
+        if !self.halted && self.replica.make_space(&self.core, free) {
+            self.request_comparison();
+        }
+    }
+
+    /// Asks for a full comparison, because this server needs a snapshot. Machines are saved only at such a comparison, and the
+    /// leader asks everybody only for its own snapshots.
+    pub(super) fn request_comparison(&mut self) {
+        if !self.core.state.machines.is_empty()
             && self.leader.is_none()
             && self.level_of_leader() >= PROGRAMS_LEVEL
         {

@@ -69,7 +69,7 @@ pub(super) enum LeaderRequest {
     Answers(Answers),
     /// Like `Digest`, for a state with machines.
     Summary { zxid: Zxid, summary: Summary },
-    /// Asks for a comparison of the machines' states, because the server's replies differ from the quorum's, or its disk needs a snapshot.
+    /// Asks for a comparison of the machines' states, because the server's replies differ from the quorum's, or it needs a snapshot.
     CompareMachines,
     /// Like `Summary`, with the hashes of each machine's fields.
     SummaryWithFields { zxid: Zxid, summary: Summary, fields: Vec<Option<FieldHashes>> },

@@ -114,6 +114,10 @@ impl Peer {
         self.check_lag();
         self.continue_start_check();
         self.request_start_check();
+        // If the voters keep restarting, no leader's snapshot ever becomes due.
+        if self.replica.is_snapshot_overdue(&self.core) {
+            self.request_comparison();
+        }
         self.compare_states();
         if let Some(leader) = &mut self.leader {
             leader.tick(&mut self.core);

@@ -45,6 +45,9 @@ const SHALLOW: usize = 64;
 /// From this length in bytes, a large stack is cheaper than finding out whether a value needs it.
 const LONG: usize = 1 << 16;
 
+/// Up to this length in bytes, a state is cheap enough to encode at every comparison.
+const SMALL: usize = 1 << 20;
+
 /// Room for most values, in bytes.
 const USUAL_LEN: usize = 128;
 
@@ -110,6 +113,17 @@ pub(super) fn hash_fields<T: Serialize + DeserializeOwned>(
     let mut hashes = survey::hash_fields(state)?;
     hashes.keep_lists(bytes.map_or(0, <[u8]>::len), || survey::hash_fields(&decode_here::<T>(bytes?).ok()?));
     Some(hashes)
+}
+
+/// Returns the hashes of a state's fields without decoding it. So they have the order of each sequence that *may* be a list.
+/// Needs a [large stack](on_large_stack).
+pub(super) fn hash_fields_untested(state: &impl Serialize) -> Option<FieldHashes> {
+    survey::hash_fields(state)
+}
+
+/// Returns whether a state has a plain form of at most [`SMALL`] bytes. The state must have passed [`inspect`].
+pub(super) fn is_small(state: &impl Serialize) -> bool {
+    rmp_serde::encode::write_named(&mut vec![0; SMALL].as_mut_slice(), state).is_ok()
 }
 
 /// Encodes a command or a query.

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::codec;
 use crate::machine::encoding::{decode, decode_whole, encode_request};
-use crate::machine::{Context, Installed, Machine, Machines, Restoring, Rules, TaskResult};
+use crate::machine::{Context, Encoding, Installed, Machine, Machines, Restoring, Rules, TaskResult};
 use crate::types::{SeededRng, SessionId, WallTime, Zxid};
 
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
@@ -183,13 +183,14 @@ impl Machine for Holder {
 
 /// Returns the machines as a snapshot restores them, or `None` if they cannot be saved.
 fn restored(installed: &mut Installed, program: &Machines) -> Option<Installed> {
+    let encoding = Encoding { for_snapshot: true, may_extend: true };
     let TaskResult::Cloned(next, _) =
-        installed.freeze(Zxid::ZERO, true, &mut Default::default()).unwrap().run().result
+        installed.freeze(Zxid::ZERO, encoding, &mut Default::default()).unwrap().run().result
     else {
         panic!()
     };
     let TaskResult::Encoded(states) = next.run().result else { panic!() };
-    let (section, mut restoring) = (states.section.ok()?, Restoring::default());
+    let (section, mut restoring) = (states.section?.ok()?, Restoring::default());
     let mut rest = &section[..];
     while let Some(record) = codec::next_record(&mut rest).unwrap() {
         assert!(restoring.add(record, program).is_ok());

@@ -14,6 +14,9 @@
 //! snapshot is due, it asks for *full* digests. On each server, tasks then clone the machines, and hash and encode the clones.
 //! With machines, the servers take their snapshots only at these zxids.
 //!
+//! A server that has started needs a full comparison too. That one usually leaves out the other observers. A server that takes
+//! part, but needs no snapshot, only hashes a large state.
+//!
 //! A server whose replies differ does not halt. It reports a problem, and asks for full digests. If the states agree, it continues
 //! with the quorum's hash of the replies. A list in another order is only a problem too.
 
@@ -70,12 +73,16 @@ enum OwnSummary {
     Awaited,
     /// A task hashes the states of the machines. The summary has all the rest.
     Hashing(Summary),
-    Known(Summary),
+    Known {
+        summary: Summary,
+        /// Whether the states were decoded again. Only then does another order prove anything, because a set may have any.
+        knows_lists: bool,
+    },
 }
 
 impl PendingComparison {
     const fn is_answered(&self) -> bool {
-        matches!(self.own, OwnSummary::Known(..))
+        matches!(self.own, OwnSummary::Known { .. })
     }
 }
 
@@ -88,6 +95,10 @@ impl Checkpoints {
     /// Returns whether the comparison at `zxid` waits only for this server's own digest.
     pub(super) fn has_quorum_digest(&self, zxid: Zxid) -> bool {
         self.open.iter().any(|open| open.zxid == zxid && open.quorum.is_some())
+    }
+
+    pub(super) const fn is_suspect(&self) -> bool {
+        self.suspect.is_some()
     }
 
     pub(super) fn problems(&self, now: Time) -> impl Iterator<Item = EnsembleProblem> {
@@ -142,10 +153,10 @@ impl Replica {
             let summary = Summary::new(&core.state);
             if checkpoint.is_full {
                 checkpoint.own = OwnSummary::Hashing(summary);
-                self.begin_snapshot_with_machines(core);
+                self.begin_machine_task(core);
                 continue;
             }
-            checkpoint.own = OwnSummary::Known(summary.clone());
+            checkpoint.own = OwnSummary::Known { summary: summary.clone(), knows_lists: false };
             self.begin_snapshot(core);
             return Some(LeaderRequest::Summary { zxid, summary });
         }
@@ -164,7 +175,8 @@ impl Replica {
         for open in self.checkpoints.open.iter_mut().filter(|open| open.zxid == zxid) {
             if let OwnSummary::Hashing(partial) = &open.own {
                 let summary = partial.clone().with_states(&states);
-                open.own = OwnSummary::Known(summary.clone());
+                open.own =
+                    OwnSummary::Known { summary: summary.clone(), knows_lists: states.section.is_some() };
                 let summary = if abstains { summary.without_states() } else { summary };
                 request = Some(LeaderRequest::Summary { zxid, summary });
             }
@@ -193,7 +205,7 @@ impl Replica {
         while let Some(PendingComparison {
             zxid,
             is_full,
-            own: OwnSummary::Known(own),
+            own: OwnSummary::Known { summary: own, knows_lists },
             quorum: Some(quorum),
         }) = self.checkpoints.take_complete()
         {
@@ -201,7 +213,7 @@ impl Replica {
             if is_full && let Some(check) = &mut self.start_check {
                 check.handle_result(zxid, own.is_confirmed_by(&quorum))?;
             }
-            if is_full || core.state.machines.is_empty() {
+            if knows_lists || core.state.machines.is_empty() {
                 *other_orders = own.other_orders(&quorum).map(str::to_owned).collect();
             }
             if let Some(name) = other_orders.first().filter(|_| core.config.machines.is_simulated).cloned() {

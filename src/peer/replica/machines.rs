@@ -1,7 +1,7 @@
 //! Passes transactions to the host's machines.
 
 use crate::codec;
-use crate::machine::{Context, MachineError, Machines, Rules, name_in, node_of};
+use crate::machine::{Context, MachineError, Machines, Rules, hold_mark, name_in, node_of};
 use crate::tree::Revision;
 use crate::types::{
     Change, EntryKind, ErrorCode, Recovered, Refusal, Transaction, Txn, WriteResult, ZnodePath,
@@ -49,6 +49,14 @@ impl ReplicatedState {
     pub(super) fn ends_version(&self, kind: EntryKind, txn: &Txn) -> bool {
         matches!(kind, EntryKind::Install | EntryKind::Continue | EntryKind::Remove)
             && changed_by(txn).is_some_and(|(name, _)| self.machines.version(name).is_some())
+    }
+
+    /// Returns whether this program has a held version that has got commands. The program before may return, and has to
+    /// [pass over](super::StartCheck) those commands unless a snapshot covers them.
+    pub(in crate::peer) fn may_go_back(&self) -> bool {
+        self.machines
+            .upgradable()
+            .any(|(name, version)| self.tree.lookup(&hold_mark(name, version)).is_some())
     }
 
     pub(super) fn end_session_in_machines(

@@ -31,5 +31,6 @@ mod session_end;
 mod sessions;
 mod snapshots;
 mod start_check;
+mod start_costs;
 mod transcripts;
 mod upgrades;

@@ -20,6 +20,10 @@ machine!(Patient {}, 1 to 2, |it, command, at| match command {
     After::Add { more } => it.sum += 1 + more.filter(|_| at.version >= 2).unwrap_or(0),
     After::Reset => it.sum *= u64::from(at.version < 2),
 }, After => ());
+machine!(Counting { resets: u64 }, 1 to 2, |it, command, _| match command {
+    After::Add { .. } => it.sum += 1,
+    After::Reset => it.resets += 1,
+}, After => ());
 machine!(Hasty {}, 1 to 2, |it, command, _| match command {
     After::Add { .. } => it.sum += 1,
     After::Reset => it.sum = 0,
@@ -153,7 +157,7 @@ fn restart_costs_one_comparison_and_no_tick() {
     cluster.run_for(Duration::from_millis(10));
     assert!(cluster.status(sid(1)).serving);
     add(&mut cluster, 30);
-    assert_eq!(snapshots(&cluster), 3);
+    assert_eq!(snapshots(&cluster), 1);
 }
 
 #[test]
@@ -204,6 +208,15 @@ fn held_version_goes_back_after_new_commands_without_an_effect() {
     }
     let client = cluster.connect(sid(1));
     assert!(cluster.ask(client, command(&After::Reset)).is_err() && send(&mut cluster, client, ADD).is_ok());
+}
+
+#[test]
+fn held_version_goes_back_although_new_commands_have_filled_a_new_field() {
+    let mut cluster = after_new_commands(holding::<Counting>);
+    for server in 1..=3 {
+        restart(&mut cluster, server, with::<Old>);
+        assert_eq!(sum_at(&mut cluster, server), 5);
+    }
 }
 
 #[test]
