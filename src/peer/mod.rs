@@ -277,8 +277,9 @@ impl Peer {
         }
         self.core.protocol.handle_timeout(now.time);
         self.core.try_addresses();
+        let is_unverified = self.is_unverified();
         if let Some(leader) = &mut self.leader {
-            leader.expire_sessions(&mut self.core, || self.clients.take_active());
+            leader.expire_sessions(&mut self.core, is_unverified, || self.clients.take_active());
         }
         if self.next_tick.is_some_and(|tick| tick <= now.time) {
             self.tick();

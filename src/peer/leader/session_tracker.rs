@@ -25,6 +25,8 @@ pub(super) struct SessionTracker {
     part_in_flight: BTreeMap<SessionId, Option<Origin>>,
     /// Earliest time at which the next batch of expired sessions is closed.
     pub(super) expire_from: Time,
+    /// Whether any server has accepted a client under this leader.
+    pub(super) has_had_client: bool,
 }
 
 /// A session whose creation is not applied yet.
@@ -56,6 +58,7 @@ impl SessionTracker {
             half_closed,
             part_in_flight: BTreeMap::new(),
             expire_from: now,
+            has_had_client: false,
         }
     }
 

@@ -17,6 +17,7 @@ use super::Leader;
 impl Leader {
     /// Opens a session. Returns whether that was possible.
     pub(super) fn open_session(&mut self, core: &mut Core, origin: Origin, timeout_millis: u32) -> bool {
+        self.sessions.has_had_client = true;
         let Some(zxid) = core.protocol.zab.next_zxid() else { return false };
         let limits = &core.config.limits;
         if !self.proposed.has_room_to_open(limits) || self.sessions.len(&core.state) >= limits.sessions {
@@ -44,6 +45,7 @@ impl Leader {
         (server, client): (ServerId, ClientId),
         (session, password): (SessionId, Password),
     ) {
+        self.sessions.has_had_client = true;
         if self.sessions.may_survive(session) {
             // The session is closing, but would survive a leader change, so it must not be reported as expired yet. By
             // the time the client retries, the close is proposed.
@@ -116,10 +118,12 @@ impl Leader {
     }
 
     /// Closes one batch of expired sessions. The rest follows after a pause. `take_active` returns the sessions of this
-    /// server's clients that were active since the last tick.
+    /// server's clients that were active since the last tick. `is_unverified` is whether this server still waits for the
+    /// comparison after its start.
     pub(in crate::peer) fn expire_sessions(
         &mut self,
         core: &mut Core,
+        is_unverified: bool,
         take_active: impl FnOnce() -> Vec<SessionId>,
     ) {
         let now = core.now.time;
@@ -127,7 +131,9 @@ impl Leader {
         self.sessions.deadlines.advance_clock(now);
         // Without a quorum, no client can renew its session. An expiry would wait in the log, and count if this server leads again.
         let misses_quorum = core.protocol.zab.misses_quorum();
-        self.sessions.deadlines.set_paused(misses_quorum);
+        // Nor can it while all servers compare their machines. The first client of any server shows that this has ended.
+        let all_may_compare = is_unverified && !self.sessions.has_had_client;
+        self.sessions.deadlines.set_paused(misses_quorum || all_may_compare);
         if misses_quorum || self.sessions.expire_from > now {
             return;
         }

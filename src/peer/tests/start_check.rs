@@ -10,7 +10,7 @@ use super::machines::{ask, command, running, snapshots, use_machines};
 use super::releases::{ADD, After, Before, Program, add, machine, problems, restart, send};
 use crate::machine::{Context, Machine, MachineError, Machines};
 use crate::peer::{EnsembleProblem, Halt, PeerConfig, PeerEvent};
-use crate::types::VersionRange;
+use crate::types::{Password, SessionId, VersionRange};
 
 machine!(Old {}, 1, |it, _, _| it.sum += 1, Before => ());
 machine!(Careless {}, 1, |it, _, _| it.sum += 2, Before => ());
@@ -158,6 +158,46 @@ fn restart_costs_one_comparison_and_no_tick() {
     assert!(cluster.status(sid(1)).serving);
     add(&mut cluster, 30);
     assert_eq!(snapshots(&cluster), 1);
+}
+
+/// Opens a session of five seconds, and restarts these servers. They do not finish their comparison.
+fn session_before_slow_start(slow: &[u64]) -> (Cluster, (SessionId, Password)) {
+    let mut cluster = running([with::<Old>; 3]);
+    let client = cluster.connect(sid(1));
+    let session = cluster.session(client);
+    cluster.run_for(Duration::from_secs(1));
+    for server in slow.iter().copied().map(sid) {
+        cluster.stalled_tasks.push(server);
+        cluster.stop(server);
+        cluster.start(server);
+    }
+    (cluster, session)
+}
+
+fn has_expired(cluster: &Cluster, id: SessionId) -> bool {
+    cluster.events.iter().any(|(_, it)| matches!(it, PeerEvent::SessionExpired { session } if *session == id))
+}
+
+#[test]
+fn session_ages_only_from_the_end_of_a_comparison_that_all_servers_wait_for() {
+    let (mut cluster, (session, _)) = session_before_slow_start(&[1, 2, 3]);
+    cluster.run_for(Duration::from_secs(30));
+    cluster.stalled_tasks.clear();
+    cluster.run_for(Duration::from_secs(4));
+    assert!(!has_expired(&cluster, session));
+    cluster.run_for(Duration::from_secs(2));
+    assert!(has_expired(&cluster, session));
+}
+
+#[test]
+fn session_ages_while_only_the_leader_compares_and_another_server_has_a_client() {
+    let (mut cluster, session) = session_before_slow_start(&[3]);
+    cluster.await_serving();
+    cluster.run_for(Duration::from_secs(1));
+    cluster.begin_connect(sid(1), Some(session));
+    cluster.run_for(Duration::from_secs(6));
+    assert!(cluster.leader() == Some(sid(3)) && !cluster.peer(sid(3)).accepts_clients());
+    assert!(has_expired(&cluster, session.0));
 }
 
 #[test]
