@@ -20,6 +20,8 @@ mod tests;
 mod tokens;
 mod whole;
 
+use std::io;
+
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -123,7 +125,23 @@ pub(super) fn hash_fields_untested(state: &impl Serialize) -> Option<FieldHashes
 
 /// Returns whether a state has a plain form of at most [`SMALL`] bytes. The state must have passed [`inspect`].
 pub(super) fn is_small(state: &impl Serialize) -> bool {
-    rmp_serde::encode::write_named(&mut vec![0; SMALL].as_mut_slice(), state).is_ok()
+    rmp_serde::encode::write_named(&mut LimitedSink { left: SMALL }, state).is_ok()
+}
+
+/// A writer that discards its bytes, and fails once they are too many.
+struct LimitedSink {
+    left: usize,
+}
+
+impl io::Write for LimitedSink {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.left = self.left.checked_sub(bytes.len()).ok_or(io::ErrorKind::WriteZero)?;
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
 }
 
 /// Encodes a command or a query.
