@@ -40,6 +40,8 @@ mod guide {
     struct Machines;
     #[doc = include_str!("../docs/guide/machine-patterns.md")]
     struct MachinePatterns;
+    #[doc = include_str!("../docs/guide/coming-from-etcd.md")]
+    struct ComingFromEtcd;
     #[doc = include_str!("../docs/guide/by-hand.md")]
     struct ByHand;
     #[doc = include_str!("../docs/guide/transport-and-storage.md")]
