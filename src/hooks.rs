@@ -22,7 +22,7 @@ pub use crate::node::frames::{FrameEncoder, decode_message};
 pub use crate::node::host_state::ShardEvent;
 #[cfg(feature = "tokio-no-provider")]
 pub use crate::platform::{
-    Platform, QuorumThread, StartingServer, simulated as simulated_platform,
+    FileLocks, LockedFile, Platform, QuorumThread, StartingServer, simulated as simulated_platform,
     substitute as substitute_platform,
 };
 #[cfg(feature = "tokio-no-provider")]

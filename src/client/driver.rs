@@ -136,6 +136,19 @@ impl ClientDriver {
         self
     }
 
+    /// Drives the client until it has a session. Returns `None` if the driver ends first.
+    #[cfg(feature = "tokio-no-provider")]
+    pub(crate) async fn run_until_session(
+        &mut self,
+    ) -> Option<(crate::types::SessionId, crate::types::Password)> {
+        std::future::poll_fn(|context| match Pin::new(&mut *self).poll(context) {
+            Poll::Ready(()) => Poll::Ready(None),
+            Poll::Pending if self.session.identity.is_some() => Poll::Ready(self.session.identity),
+            Poll::Pending => Poll::Pending,
+        })
+        .await
+    }
+
     /// Does everything that can be done now. Returns whether anything was done.
     fn turn(&mut self, context: &mut Context<'_>, now: Time) -> Result<bool, SessionEnd> {
         let mut any = self.take_work(context)?;

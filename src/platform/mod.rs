@@ -3,6 +3,7 @@
 //! That is the operating system, unless the simulator has put itself in its place. So the code that starts a server runs
 //! unchanged in a test.
 
+mod locks;
 mod thread;
 
 use std::cell::RefCell;
@@ -22,6 +23,7 @@ use crate::storage::{FileStorageOptions, IfEmpty, Storage};
 use crate::transport::links::{self, Incoming, StreamNetwork, TcpNetwork, TransportError};
 use crate::types::{ClusterId, ServerId};
 
+pub use self::locks::{FileLocks, LockedFile};
 pub use self::thread::QuorumThread;
 pub(crate) use self::thread::{in_context, run_on};
 
@@ -35,6 +37,11 @@ pub trait Platform: Send + Sync {
 
     /// Opens a directory, and creates it if it does not exist.
     fn directory(&self, path: &Path) -> io::Result<Arc<dyn FileSystem>>;
+
+    /// Returns the locks on the files of a directory.
+    fn file_locks(&self, _dir: &Path) -> io::Result<Arc<dyn FileLocks>> {
+        Err(io::Error::new(io::ErrorKind::Unsupported, "this system is not Linux"))
+    }
 
     /// Returns the options for the files of a server.
     fn file_options(&self, cluster: ClusterId, server: ServerId) -> FileStorageOptions {
@@ -123,6 +130,11 @@ impl Platform for System {
 
     fn directory(&self, path: &Path) -> io::Result<Arc<dyn FileSystem>> {
         Ok(Arc::new(OsFileSystem::new(path)?))
+    }
+
+    #[cfg(target_os = "linux")]
+    fn file_locks(&self, dir: &Path) -> io::Result<Arc<dyn FileLocks>> {
+        Ok(Arc::new(locks::linux::OsLocks::new(dir)?))
     }
 
     fn network(&self) -> Arc<dyn StreamNetwork> {

@@ -69,6 +69,7 @@ pub struct ServerBuilder {
     pub(super) stop_timeout: Duration,
     pub(super) monitors: Vec<Arc<dyn Monitor>>,
     pub(super) client_options: ClientOptions,
+    pub(super) ends_previous_session: bool,
     pub(super) clients: Option<String>,
     /// Whether the host knows that anyone may connect to `clients`.
     pub(super) clients_are_open: bool,
@@ -115,6 +116,7 @@ impl ServerBuilder {
             stop_timeout: STOP_TIMEOUT,
             monitors: Vec::new(),
             client_options: local_options(),
+            ends_previous_session: false,
             clients: None,
             clients_are_open: false,
             readiness: None,
@@ -387,6 +389,21 @@ impl ServerBuilder {
     pub fn session_timeout(mut self, timeout: Duration) -> Self {
         self.client_options.session_timeout = timeout;
         self
+    }
+
+    /// Sets whether a start after a crash ends the sessions of the dead process, so that its shards and locks pass on at once. By
+    /// default they pass on after the [session timeout](Self::session_timeout). This applies to the sessions of
+    /// [`Server::coordinate`](super::Server::coordinate) and of a [service](crate::service), and both processes need the option.
+    ///
+    /// In return, a [lease](crate::Client::valid_until) holds only while its process and its tokio runtime live. Work that outlives
+    /// them, such as a child process or a request on its way to a database, can overlap with the next holder's. Guard that work
+    /// with a [fencing token](crate::recipes::Guard::token).
+    ///
+    /// A locked file in the directory proves that the process has ended. That needs Linux. After a reboot, on another machine, in a
+    /// copy of the directory, or with a fixed list and a custom storage, the session expires as usual. Leave the option off if you
+    /// clone running virtual machines with their memory, because such a clone looks like its original.
+    pub fn end_previous_session(self, ends_previous_session: bool) -> Self {
+        Self { ends_previous_session, ..self }
     }
 
     /// Accepts clients in other processes at `host:port`; see [`Client::connect`](crate::Client::connect).

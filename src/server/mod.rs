@@ -6,6 +6,7 @@ mod dropped;
 mod error;
 mod monitors;
 mod replicas;
+mod session_files;
 mod start;
 #[cfg(test)]
 mod tests;
@@ -140,6 +141,17 @@ impl Server {
         start_client(&self.node, options)
     }
 
+    /// Like [`client`](Self::client). With `end_previous_session`, the session gets a file.
+    fn coordinating_client(&self) -> Result<Client, ClientError> {
+        let Some(files) = &self.closing.session_files else { return self.client() };
+        let runtime =
+            Handle::try_current().ok().or_else(|| self.host.clone()).ok_or(ClientError::NoRuntime)?;
+        let (client, driver) = Client::new([&self.node], self.node.clock(), self.client_options.clone())?;
+        client.report_to(self.node.host_state());
+        runtime.spawn(files.clone().drive(driver));
+        Ok(client)
+    }
+
     /// Runs `work` with a new client, and again with another one each time the session expires; see
     /// [`across_sessions`](crate::recipes::across_sessions). Returns the result of `work` once its session is closed. Without a
     /// quorum, it waits for that only 1.5 seconds, and the next start on this directory finishes the close.
@@ -152,7 +164,7 @@ impl Server {
         work: impl FnMut(Client) -> Work,
     ) -> Result<Result<T, E>, StopReason> {
         let sessions = async {
-            let (client, result) = until_result(|| ready(self.client()), work).await?;
+            let (client, result) = until_result(|| ready(self.coordinating_client()), work).await?;
             self.closing.close(client).await;
             Ok::<_, ClientError>(result)
         };

@@ -246,6 +246,7 @@ impl Start {
             end.send_replace(Some(reason));
         });
         let Self { settings, platform, thread, host } = self;
+        let closing = Closing::new(&settings, files, Arc::clone(&platform));
         let ServerBuilder {
             dir,
             client_options,
@@ -266,7 +267,7 @@ impl Start {
             shared_client: parking_lot::Mutex::default(),
             ended,
             dir,
-            closing: Closing { files, platform: Arc::clone(&platform) },
+            closing,
             platform,
             thread,
             host,

@@ -1,6 +1,8 @@
 //! Servers with real files and ports. `tests/simulation/hosts` has the tests of several replicas under faults.
 
 mod own_thread;
+#[cfg(target_os = "linux")]
+mod session_files;
 
 use std::fs;
 use std::net::TcpListener;

@@ -187,7 +187,7 @@ impl FileSystem for OsFileSystem {
     }
 }
 
-struct OsFile(fs::File);
+pub(crate) struct OsFile(pub(crate) fs::File);
 
 impl File for OsFile {
     fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<usize> {

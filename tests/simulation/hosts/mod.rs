@@ -7,6 +7,7 @@ mod interrupted_restore;
 mod machines;
 mod mistakes;
 mod neighbours;
+mod previous_session;
 mod random_worlds;
 mod replicas;
 mod secrets;

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 
-use quorate::hooks::{Incoming, Platform, StartingServer, StreamNetwork};
+use quorate::hooks::{FileLocks, Incoming, LockedFile, Platform, StartingServer, StreamNetwork};
 use quorate::node::{Clock, Monitor};
 use quorate::storage::fs::FileSystem;
 use quorate::storage::{FileStorageOptions, IfEmpty};
@@ -37,7 +37,21 @@ impl Disks {
     }
 }
 
+/// The locks on the files of one disk.
+struct DiskLocks {
+    disk: SimDisk,
+    device: String,
+}
+
+impl FileLocks for DiskLocks {
+    fn lock(&self, name: &str) -> io::Result<LockedFile> {
+        self.disk.lock_file(&self.device, name)
+    }
+}
+
 pub(super) struct Machine {
+    /// The number of its host.
+    pub(super) number: u64,
     pub(super) interface: Arc<Interface>,
     pub(super) clock: SimClock,
     pub(super) disks: Arc<Disks>,
@@ -60,6 +74,11 @@ impl Platform for Machine {
 
     fn directory(&self, path: &Path) -> io::Result<Arc<dyn FileSystem>> {
         Ok(Arc::new(self.disks.get(path)))
+    }
+
+    fn file_locks(&self, dir: &Path) -> io::Result<Arc<dyn FileLocks>> {
+        let device = format!("{}:{}", self.number, dir.display());
+        Ok(Arc::new(DiskLocks { disk: self.disks.get(dir), device }))
     }
 
     /// The sizes are the world's, because filling 16 MiB at each start would take half the time of a test.

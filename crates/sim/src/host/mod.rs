@@ -230,6 +230,7 @@ impl Host {
         self.note("start");
         let pump = interface.pump();
         let machine = Machine {
+            number: self.number,
             interface: Arc::new(interface),
             clock: self.clock.clone(),
             disks: Arc::clone(&self.disks),

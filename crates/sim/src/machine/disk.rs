@@ -158,19 +158,21 @@ impl SimDisk {
         self.state.lock().stopped
     }
 
-    /// Ends the process that uses the disk: its file handles and its lock become invalid. The page cache is kept.
+    /// Ends the process that uses the disk: its file handles and its locks become invalid. The page cache is kept.
     pub fn kill(&self) {
         let mut state = self.state.lock();
         state.incarnation += 1;
         state.stopped = false;
         state.faulted = false;
         state.locked = false;
+        state.file_locks.clear();
     }
 
     /// Cuts the power: the process ends, and unsynced changes may be lost. `loss` and `rng` decide which changes survive.
     pub fn power_loss(&self, rng: &mut SeededRng, loss: DiskLoss) {
         self.kill();
         let mut state = self.state.lock();
+        state.reboots += 1;
         for data in state.files.values_mut() {
             data.drop_unsynced(rng, loss);
         }
@@ -296,6 +298,29 @@ impl SimDisk {
         self.state.lock().edits
     }
 
+    /// Opens a file, and locks it. `device` distinguishes this disk from all others.
+    #[cfg(feature = "tokio-no-provider")]
+    pub(crate) fn lock_file(&self, device: &str, name: &str) -> io::Result<quorate::hooks::LockedFile> {
+        let mut state = self.state.lock();
+        state.check(None)?;
+        let file = state.names.get(name).copied().ok_or(io::ErrorKind::NotFound)?;
+        if state.file_locks.get(&file).is_some_and(|lock| lock.strong_count() > 0) {
+            return Err(io::ErrorKind::WouldBlock.into());
+        }
+        let lock = Arc::new(());
+        state.file_locks.insert(file, Arc::downgrade(&lock));
+        let open = state.data(file)?.open.clone();
+        let handle = SimFile {
+            disk: self.clone(),
+            file,
+            incarnation: state.incarnation,
+            _open: open,
+            _lock: Some(lock),
+        };
+        let identity = format!("{} {device} {file}", state.reboots);
+        Ok(quorate::hooks::LockedFile { file: Box::new(handle), identity })
+    }
+
     fn edit(&self) -> MutexGuard<'_, SimDiskState> {
         let mut state = self.state.lock();
         state.edits += 1;
@@ -303,7 +328,7 @@ impl SimDisk {
     }
 
     fn handle(&self, file: u64, incarnation: u64, open: Arc<()>) -> Box<dyn File> {
-        Box::new(SimFile { disk: self.clone(), file, incarnation, _open: open })
+        Box::new(SimFile { disk: self.clone(), file, incarnation, _open: open, _lock: None })
     }
 
     /// Runs an operation that changes the disk, with the fault that is planned for it. `work` performs the operation.
@@ -448,6 +473,7 @@ struct SimFile {
     file: u64,
     incarnation: u64,
     _open: Arc<()>,
+    _lock: Option<Arc<()>>,
 }
 
 impl SimFile {

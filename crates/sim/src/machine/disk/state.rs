@@ -1,6 +1,6 @@
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::task::Waker;
 
 use super::{DiskFault, DiskLoss, FaultCounters, OperationKind, SECTOR};
@@ -19,6 +19,10 @@ pub(super) struct SimDiskState {
     pub(super) edits: u64,
     pub(super) stopped: bool,
     pub(super) locked: bool,
+    /// The locks on single files. Each lasts as long as the handle that has taken it.
+    pub(super) file_locks: BTreeMap<u64, Weak<()>>,
+    /// How often the power was cut. It stands for the boot id.
+    pub(super) reboots: u64,
     pub(super) operations: u64,
     /// Planned faults, keyed by the value of `operations` at which they fire.
     pub(super) faults: BTreeMap<u64, DiskFault>,
