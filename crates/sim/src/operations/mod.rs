@@ -4,8 +4,8 @@
 //!
 //! | file | contents |
 //! |---|---|
-//! | `way`, `own_parts`, `tally` | the program of a server: its settings, its own transport, and its machine |
-//! | `site`, `faults` | the hosts, and what happens to them |
+//! | `way`, `own_parts`, `release` | the program of a server: its settings, its own transport, and its machine |
+//! | `site`, `faults` | the hosts, and when faults hit them |
 //! | `operator` | the steps that operations share, and the checks between them |
 //! | `operation`, `members`, `restores` | the operations |
 
@@ -14,9 +14,9 @@ mod members;
 mod operation;
 mod operator;
 mod own_parts;
+mod release;
 mod restores;
 mod site;
-mod tally;
 #[cfg(test)]
 mod tests;
 mod way;

@@ -7,8 +7,9 @@ use quorate::remote::worker_secret;
 use quorate::transport::streams::Streams;
 
 use super::operator::{Operator, Outcome};
-use super::tally::Release;
-use super::way::{HTTP_PATH, Listing, Parts, Settings, Way, addresses};
+use super::release::Release;
+use super::way::{Listing, Parts, Settings, Way, addresses};
+use crate::deployment::HTTP_PATH;
 
 /// Each operation leaves at least three voters.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, VariantArray)]

@@ -7,8 +7,8 @@ use futures::future::join_all;
 use quorate::peer::Role;
 use quorate::types::SeededRng;
 
+use super::release::Release;
 use super::site::{Process, Site};
-use super::tally::Release;
 use super::way::{Entry, List, Settings, host_name, roles};
 use super::{Story, TICK};
 
@@ -196,9 +196,7 @@ impl<'a> Operator<'a> {
     }
 
     async fn has_writes(&self, number: u64) -> Outcome {
-        let acknowledged = self.site.lock().acknowledged.clone();
-        let found = self.until(async || self.site.find_writes(number).await).await?;
-        match acknowledged.difference(&found).next() {
+        match self.until(async || self.site.find_lost(number).await).await? {
             Some(lost) => Err(format!("{} lacks write {lost}, which was acknowledged", host_name(number))),
             None => Ok(()),
         }

@@ -13,6 +13,7 @@ use super::CLUSTER;
 use super::operator::{Operator, Outcome};
 use super::site::Process;
 use super::way::{BACKUP, Listing, Parts, SESSION_MAX, Settings, Way};
+use crate::deployment::Deployment as _;
 
 /// How long replicas are watched that must not found an ensemble.
 const WATCHED: Duration = Duration::from_secs(10);
@@ -136,7 +137,7 @@ impl Operator<'_> {
     /// Ends the faults, and draws a member that has logged all acknowledged writes. Returns it with these writes.
     async fn choose_source(&mut self) -> Outcome<(u64, BTreeSet<u64>)> {
         self.end_faults().await;
-        let writes = self.site.lock().acknowledged.clone();
+        let writes = self.site.ledger.lock().acknowledged.clone();
         self.check().await?;
         let votes = self.size().1 == 0 || self.rng.chance(1, 2);
         Ok((self.draw(votes)?, writes))
@@ -169,7 +170,7 @@ impl Operator<'_> {
     /// Stops all members for good, and waits until their locks have ended. Only `writes` need to be in the next ensemble.
     async fn end_ensemble(&mut self, writes: &BTreeSet<u64>) {
         self.stop(self.members()).await;
-        self.site.lock().acknowledged.clone_from(writes);
+        self.site.ledger.lock().acknowledged.clone_from(writes);
         self.settings.dir.push('+');
         self.site.world.sleep(SESSION_MAX).await;
     }

@@ -1,6 +1,6 @@
 //! The hosts of a world, and the program that runs on each.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,19 +8,16 @@ use std::time::Duration;
 use futures::channel::{mpsc, oneshot};
 use futures::future::BoxFuture;
 use futures::{FutureExt as _, StreamExt as _};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
 
 use quorate::client::{Client, ClientError};
 use quorate::service::BoxError;
 use quorate::{Node, Server};
 
 use super::own_parts::Stores;
-use super::tally::{self, Tally};
 use super::way::{Settings, host_name};
-use crate::{Actor, Host, World};
-
-/// The parent of the nodes that must never be lost.
-const WRITES: &str = "/writes";
+use crate::deployment::{Computer, Deployment, WriteLedger};
+use crate::{Actor, World};
 
 /// How long a job may take on its host.
 const JOB_TIME: Duration = Duration::from_secs(20);
@@ -29,26 +26,22 @@ const JOB_TIME: Duration = Duration::from_secs(20);
 #[derive(Clone)]
 pub(super) struct Site {
     pub(super) world: World,
+    pub(super) ledger: WriteLedger,
     state: Arc<Mutex<State>>,
 }
 
 #[derive(Default)]
 pub(super) struct State {
-    pub(super) computers: BTreeMap<u64, Computer>,
-    /// The number of the last write.
-    writes: u64,
-    pub(super) acknowledged: BTreeSet<u64>,
+    computers: BTreeMap<u64, Computer<Program>>,
     /// Whether a fault may begin.
     pub(super) allows_faults: bool,
     pub(super) has_fault: bool,
 }
 
-pub(super) struct Computer {
-    pub(super) host: Host,
+/// What the operator knows about the program on a computer.
+pub(super) struct Program {
     /// What its next process starts with.
     pub(super) settings: Settings,
-    /// Whether the operator wants it to run.
-    pub(super) is_desired: bool,
     /// Why the server of its last process did not start.
     pub(super) refusal: Option<String>,
     /// The data, if it has a storage of its own.
@@ -70,34 +63,33 @@ type Job = Box<dyn FnOnce(Process) -> BoxFuture<'static, ()> + Send>;
 
 impl Site {
     pub(super) fn new(world: &World) -> Self {
-        Self { world: world.clone(), state: Arc::default() }
+        Self { world: world.clone(), ledger: WriteLedger::new(world), state: Arc::default() }
     }
 
     pub(super) fn lock(&self) -> MutexGuard<'_, State> {
         self.state.lock()
     }
 
-    pub(super) fn with<T>(&self, number: u64, work: impl FnOnce(&mut Computer) -> T) -> Option<T> {
+    pub(super) fn with<T>(&self, number: u64, work: impl FnOnce(&mut Computer<Program>) -> T) -> Option<T> {
         self.lock().computers.get_mut(&number).map(work)
-    }
-
-    pub(super) fn host(&self, number: u64) -> Option<Host> {
-        self.with(number, |computer| computer.host.clone())
     }
 
     /// Starts a process with these settings. Creates its host if that is new.
     pub(super) fn start(&self, number: u64, settings: &Settings) {
         let (site, settings) = (self.clone(), settings.clone());
-        let host = match self.host(number) {
-            Some(host) => {
-                host.restart();
-                host
-            }
-            None => self.world.host(&host_name(number), move |_| site.clone().run(number)),
-        };
-        let stores = self.with(number, |it| it.stores.clone()).unwrap_or_default();
-        let computer = Computer { host, settings, is_desired: true, refusal: None, stores, jobs: None };
-        self.lock().computers.insert(number, computer);
+        if let Some(host) = self.host(number) {
+            host.restart();
+            self.with(number, |computer| {
+                computer.is_desired = true;
+                computer.settings = settings;
+                computer.refusal = None;
+                computer.jobs = None;
+            });
+        } else {
+            let host = self.world.host(&host_name(number), move |_| site.clone().run(number));
+            let program = Program { settings, refusal: None, stores: Stores::default(), jobs: None };
+            self.lock().computers.insert(number, Computer::new(host, program));
+        }
     }
 
     /// Ends a process at once, and keeps it from starting again.
@@ -137,20 +129,12 @@ impl Site {
         Err(format!("{}: {cause}", host_name(number)))
     }
 
-    /// Writes through a server, and returns the writes that it has then.
-    pub(super) async fn find_writes(&self, number: u64) -> Result<BTreeSet<u64>, String> {
-        let site = self.clone();
-        self.ask(number, async move |process| {
-            let client = process.client()?;
-            site.write(&client, false).await?;
-            let names = client.children(WRITES).await?.names;
-            let mut found: BTreeSet<u64> = names.iter().filter_map(|name| name.parse().ok()).collect();
-            if process.node.machines().await?.iter().any(|machine| machine.version.is_some()) {
-                found.extend(client.machine::<Tally>(tally::NAME).query(()).await?);
-            }
-            Ok(found)
-        })
-        .await
+    /// Writes through a server, and returns an acknowledged write that it lacks then.
+    pub(super) async fn find_lost(&self, number: u64) -> Result<Option<u64>, String> {
+        let ledger = self.ledger.clone();
+        let has_machine = self.with(number, |computer| computer.settings.release.is_some()) == Some(true);
+        self.ask(number, async move |process| Ok(ledger.find_lost(&process.client()?, has_machine).await?))
+            .await
     }
 
     pub(super) fn note(&self, detail: impl FnOnce() -> String) {
@@ -161,7 +145,7 @@ impl Site {
     pub(super) fn describe(&self) -> String {
         let state = self.lock();
         let desired = state.computers.values().filter(|computer| computer.is_desired);
-        let describe = |Computer { host, .. }: &Computer| {
+        let describe = |Computer { host, .. }: &Computer<Program>| {
             format!("{} {}", host.name(), if host.is_running() { "runs" } else { "is down" })
         };
         desired.map(describe).collect::<Vec<_>>().join(", ")
@@ -201,27 +185,28 @@ impl Site {
         while let Ok(client) = process.client() {
             loop {
                 tokio::time::sleep(Duration::from_millis(100 + rng.below(1_000))).await;
-                if self.write(&client, has_machine && rng.chance(1, 2)).await.is_err() {
+                if self.ledger.write(&client, has_machine && rng.chance(1, 2)).await.is_err() {
                     break;
                 }
             }
         }
     }
+}
 
-    /// Adds the next number to the tree or to the machine, and records the acknowledgement.
-    async fn write(&self, client: &Client, is_command: bool) -> Result<(), ClientError> {
-        let number = {
-            let mut state = self.lock();
-            state.writes += 1;
-            state.writes
-        };
-        if is_command {
-            client.machine::<Tally>(tally::NAME).send(number).await?;
-        } else {
-            client.create(format!("{WRITES}/{number}"), "").with_parents().await?;
-        }
-        self.lock().acknowledged.insert(number);
-        Ok(())
+impl Deployment for Site {
+    type Key = u64;
+    type Program = Program;
+
+    fn world(&self) -> &World {
+        &self.world
+    }
+
+    fn keys(&self) -> Vec<u64> {
+        self.lock().computers.keys().copied().collect()
+    }
+
+    fn computer(&self, number: u64) -> Option<MappedMutexGuard<'_, Computer<Program>>> {
+        MutexGuard::try_map(self.lock(), |state| state.computers.get_mut(&number)).ok()
     }
 }
 

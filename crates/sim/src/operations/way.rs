@@ -1,7 +1,7 @@
 //! The ways to start a server.
 
 use std::collections::BTreeMap;
-use std::future::{IntoFuture as _, ready};
+use std::future::ready;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,25 +11,22 @@ use quorate::node::Node;
 use quorate::peer::{Ensemble, Limits, PeerConfig, Timing};
 use quorate::service::BoxError;
 use quorate::storage::{FileStorage, MemoryStorage, Storage};
-use quorate::transport::streams::Streams;
 use quorate::transport::tcp::Security;
 use quorate::types::{SeededRng, ServerId};
 use quorate::{Server, ServerBuilder};
 
 use super::CLUSTER;
 use super::own_parts::{self, ByAddress};
-use super::tally::Release;
+use super::release::Release;
+use crate::Host;
+use crate::deployment::serve_http;
 use crate::host::Starting;
-use crate::{Host, net};
 
 /// The longest session timeout, and so the time that a restore waits for old locks.
 pub(super) const SESSION_MAX: Duration = Duration::from_secs(4);
 
 /// The file with which replicas found an ensemble.
 pub(super) const BACKUP: &str = "backup";
-
-/// The path of the quorum in an HTTP port.
-pub(super) const HTTP_PATH: &str = "/quorum";
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Way {
@@ -145,12 +142,7 @@ impl Settings {
             }
             Parts::OwnStorage => self.secured(self.builder(number)?).storage(Arc::new(memory)),
             Parts::Usual => self.secured(self.builder(number)?),
-            Parts::Http => {
-                let streams = Streams::over_http(HTTP_PATH);
-                let routes = axum::Router::new().route_service(HTTP_PATH, streams.clone());
-                tokio::spawn(axum::serve(net::listen(port)?, routes).into_future());
-                self.secured(self.builder(number)?).streams(streams)
-            }
+            Parts::Http => self.secured(self.builder(number)?).streams(serve_http(port)?),
         };
         let server = builder.start().await?;
         Ok((server.node().clone(), Some(server)))

@@ -1,6 +1,5 @@
 //! The clients inside a replica.
 
-use std::collections::BTreeSet;
 use std::future::pending;
 use std::pin::pin;
 use std::sync::Arc;
@@ -16,9 +15,6 @@ use super::service::{SHARDS, Service};
 use super::setup::{millis, up_to};
 use crate::checks::Asked;
 use crate::{CoveragePoint, Workload};
-
-/// The parent of the nodes that must never be lost.
-const WRITES: &str = "/writes";
 
 /// The number of the lock among the resources.
 pub(super) const LOCK: u32 = SHARDS;
@@ -46,18 +42,10 @@ pub(super) async fn work(service: &Service, index: usize, server: &Server) {
 
 /// Checks that the server has all writes that were acknowledged so far.
 pub(super) async fn find_writes(service: &Service, index: usize, client: &Client) {
-    let acknowledged = service.lock().acknowledged.clone();
-    let list = async {
-        client.create(WRITES, "").if_absent().await?;
-        client.children(WRITES).await
-    };
-    let Ok(listed) = list.await else { return };
-    let found: BTreeSet<u64> = listed.names.iter().filter_map(|name| name.parse().ok()).collect();
-    match acknowledged.difference(&found).next() {
-        Some(lost) => service.violated(
-            "AckedIsKept",
-            &format!("replica {index} lacks {WRITES}/{lost}, which was acknowledged"),
-        ),
+    let Ok(lost) = service.ledger.find_lost(client, false).await else { return };
+    match lost {
+        Some(lost) => service
+            .violated("AckedIsKept", &format!("replica {index} lacks write {lost}, which was acknowledged")),
         None => service.with(index, |replica| replica.process.has_found_writes = true),
     }
 }
@@ -72,21 +60,11 @@ impl Clients<'_> {
         }
     }
 
-    /// Creates nodes, and records each acknowledgement.
+    /// Keeps writing, until a write fails.
     pub(super) async fn write(self, client: &Client) -> Result<(), ClientError> {
         let (service, mut rng) = (self.service, self.service.world.fork_rng());
         loop {
-            let number = {
-                let mut state = service.lock();
-                state.writes += 1;
-                state.writes
-            };
-            client.create(format!("{WRITES}/{number}"), "").with_parents().await?;
-            {
-                let mut state = service.lock();
-                state.acknowledged.insert(number);
-                state.last_acknowledged = service.world.now();
-            }
+            service.ledger.write(client, false).await?;
             service.world.sleep(millis(500 + rng.below(1_000))).await;
         }
     }

@@ -12,6 +12,7 @@ use super::replica::Order;
 use super::service::{Service, State};
 use super::setup::{millis, seconds};
 use crate::CoveragePoint;
+use crate::deployment::Deployment as _;
 
 /// How long healed replicas may take to become ready.
 const RECOVERY_TIME: Duration = seconds(60);
@@ -35,9 +36,10 @@ pub(super) fn with_names(service: &Service, time: Duration) -> Duration {
 
 /// Heals the service. All replicas must then become ready, and a write must succeed, unless a quorum of the voters has lost its disks.
 pub(super) async fn recovery(service: &Service) -> Result<(), Excused> {
-    let (began, earlier_writes) = (service.world.now(), service.lock().writes);
+    let (began, earlier_writes) = (service.world.now(), service.ledger.lock().begun);
     // A replica may not have noticed the last fault yet. Only a new write shows that there is a quorum.
-    let has_recovered = |state: &State| state.is_ready() && state.acknowledged.last() > Some(&earlier_writes);
+    let has_recovered =
+        |state: &State| state.is_ready() && service.ledger.lock().acknowledged.last() > Some(&earlier_writes);
     loop {
         service.heal_all();
         if service.within(seconds(2), has_recovered).await {
@@ -118,7 +120,7 @@ pub(super) async fn quorum_stays(service: &Service) -> Infallible {
     let began = service.world.now();
     loop {
         quorum_is_left(service);
-        let pause = service.world.now().since(service.lock().last_acknowledged.max(began));
+        let pause = service.world.now().since(service.ledger.lock().last_acknowledged.max(began));
         if pause > with_names(service, WRITE_PAUSE) {
             service.violated("QuorumStays", &format!("a planned change has paused the writes for {pause:?}"));
         }

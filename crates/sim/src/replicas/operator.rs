@@ -14,6 +14,8 @@ use super::replica::Order;
 use super::service::{DIR, Service, State};
 use super::setup::{below, millis, pick, seconds, up_to};
 use super::{Excused, demands, faults};
+use crate::deployment::Deployment as _;
+use crate::deployment::faults::crash;
 
 /// How long the operator waits beyond the time for a stop, before it kills the replica.
 const GRACE: Duration = seconds(5);
@@ -246,7 +248,7 @@ impl<'a> Operator<'a> {
             return;
         }
         self.begin("lose_machines", format!("{lost:?}"));
-        lost.iter().for_each(|index| faults::crash(service, &mut self.rng, *index));
+        lost.iter().for_each(|index| crash(service, &mut self.rng, *index));
         if has_quorum && setup.is_calm && setup.replace_after.is_some() && self.rng.chance(1, 2) {
             demands::votes_move(service).await;
         }

@@ -19,7 +19,7 @@ use quorate::transport::tcp::Security;
 use quorate::types::Now;
 use quorate::{Node, ReplicaError, Server, ServerBuilder, StartError, StopReason};
 
-use super::replica::{Order, Replica};
+use super::replica::{Order, Replica, ReplicaState};
 use super::service::{DIR, Service};
 use super::{clients, demands, foundings};
 use crate::CoveragePoint;
@@ -40,7 +40,7 @@ pub(super) fn add_replica(service: &Service) -> usize {
     let program = Program { service: service.clone(), index };
     let host =
         service.world.host(&program.name(), move |ip| program.clone().run(ip).map(Ok::<(), Infallible>));
-    let mut replica = Replica::new(host);
+    let mut replica = Replica::new(host, ReplicaState::default());
     replica.begin_process(service.world.now());
     service.lock().replicas.push(replica);
     index
@@ -65,7 +65,7 @@ impl Program {
             .seeds([format!("{}:7100", setup.domain)])
             .voters(state.setting)
             .replace_after(setup.replace_after)
-            .may_found(!setup.forbids_second_founding || state.acknowledged.is_empty())
+            .may_found(!setup.forbids_second_founding || self.service.ledger.lock().acknowledged.is_empty())
             .waits_for_sync(is_restored)
             .limits(setup.limits())
             .session_timeout(setup.session_timeout)

@@ -12,26 +12,21 @@ use quorate::recipes::Router;
 use quorate::service::ServiceHandle;
 use quorate::types::{ClusterId, Epoch, ServerId, Time};
 
-use crate::Host;
 use crate::checks::Holding;
+use crate::deployment::Computer;
 
-/// The end of a fault that still lasts.
-pub(super) const NEVER: Time = Time::from_micros(u64::MAX);
+/// A computer of a service.
+pub(super) type Replica = Computer<ReplicaState>;
 
-/// A machine of a service, with its directory and its process.
-pub(super) struct Replica {
-    pub(super) host: Host,
-    /// Whether the operator wants it to run.
-    pub(super) is_desired: bool,
+/// The directory and the process of a replica.
+#[derive(Default)]
+pub(super) struct ReplicaState {
     /// The member whose data is in the directory.
     pub(super) member: Option<(ClusterId, ServerId)>,
     /// Whether the directory is an older image that no leader has synchronised yet.
     pub(super) is_restored: bool,
     /// Whether it has stopped with the advice to empty its directory.
     pub(super) must_be_emptied: bool,
-    /// When its last partition or pause has ended.
-    pub(super) disturbed_until: Time,
-    pub(super) paused_until: Time,
     /// The bug of its release, if it runs a whole service.
     pub(super) flaw: Option<Flaw>,
     /// The last process.
@@ -85,20 +80,6 @@ pub(super) enum Order {
 }
 
 impl Replica {
-    pub(super) fn new(host: Host) -> Self {
-        Self {
-            host,
-            is_desired: true,
-            member: None,
-            is_restored: false,
-            must_be_emptied: false,
-            disturbed_until: Time::ZERO,
-            paused_until: Time::ZERO,
-            flaw: None,
-            process: Process::default(),
-        }
-    }
-
     /// Prepares for a process that starts now.
     pub(super) fn begin_process(&mut self, now: Time) {
         let (orders, inbox) = mpsc::unbounded();

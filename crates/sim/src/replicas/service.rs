@@ -1,21 +1,21 @@
 //! The state of a service, which its operator, its processes and the checks share.
 
-use std::collections::BTreeSet;
 use std::future::poll_fn;
 use std::ops::Deref;
 use std::sync::Arc;
 use std::task::{Poll, Waker};
 use std::time::Duration;
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
 
 use quorate::peer::Ensemble;
 use quorate::types::{ClusterId, ServerId, Time, Zxid};
 
 use super::foundings::Foundings;
-use super::replica::{NEVER, Replica};
+use super::replica::{Replica, ReplicaState};
 use super::setup::Setup;
 use crate::checks::Holders;
+use crate::deployment::{Deployment, WriteLedger};
 use crate::host::Conditions;
 use crate::{Actor, Failure, Host, World};
 
@@ -40,6 +40,7 @@ pub(super) struct Parts {
     pub(super) holders: Vec<Holders>,
     /// The largest zxid that a random client has seen.
     pub(super) seen: Arc<Mutex<Zxid>>,
+    pub(super) ledger: WriteLedger,
     state: Mutex<State>,
 }
 
@@ -56,10 +57,6 @@ pub(super) struct State {
     pub(super) lost_while_founding: usize,
     /// Whether a replica was cloned.
     pub(super) has_clone: bool,
-    /// The number of writes that were begun.
-    pub(super) writes: u64,
-    pub(super) acknowledged: BTreeSet<u64>,
-    pub(super) last_acknowledged: Time,
     pub(super) clients_rest: bool,
     /// When a process was last killed or disturbed, or has failed.
     pub(super) last_mishap: Option<Time>,
@@ -80,6 +77,7 @@ impl Service {
             conditions,
             holders: holders.collect(),
             seen: Arc::default(),
+            ledger: WriteLedger::new(world),
             state,
         }))
     }
@@ -93,30 +91,9 @@ impl Service {
         self.lock().replicas.get_mut(index).map(work).unwrap_or_default()
     }
 
-    /// Calls `work` with the host of a replica. The state is not locked meanwhile, because the end of a process changes it.
-    pub(super) fn on_host(&self, index: usize, work: impl FnOnce(&Host)) {
-        self.with(index, |replica| Some(replica.host.clone())).inspect(|host| work(host));
-    }
-
-    /// Returns the replicas that the operator wants to run.
-    pub(super) fn desired(&self) -> Vec<usize> {
-        let state = self.lock();
-        state
-            .replicas
-            .iter()
-            .enumerate()
-            .filter(|(_, replica)| replica.is_desired)
-            .map(|(index, _)| index)
-            .collect()
-    }
-
     /// Returns the zone of a replica, if the replicas name any.
     pub(super) fn zone_of(&self, index: usize) -> Option<usize> {
         index.checked_rem(self.setup.zones)
-    }
-
-    pub(super) fn note_mishap(&self) {
-        self.lock().last_mishap = Some(self.world.now());
     }
 
     /// Returns whether the world is calm, and the replicas have forgotten the last process that has ended without notice.
@@ -137,44 +114,9 @@ impl Service {
         state.lost_while_founding += usize::from(state.foundings.serving().is_none());
     }
 
-    /// Starts the process of a desired replica, unless it runs.
-    pub(super) fn revive(&self, index: usize) {
-        if !self.with(index, |replica| replica.is_desired && !replica.host.is_running()) {
-            return;
-        }
-        if !self.setup.has_disks || self.with(index, |replica| replica.must_be_emptied) {
-            self.wipe(index);
-        }
-        self.with(index, |replica| replica.begin_process(self.world.now()));
-        self.on_host(index, Host::restart);
-    }
-
-    /// Pauses a replica. A paused process cannot notice that its leases end, so it no longer counts as a holder.
-    pub(super) fn pause(&self, index: usize) {
-        self.with(index, |replica| {
-            (replica.disturbed_until, replica.paused_until) = (NEVER, NEVER);
-            replica.process.holdings.clear();
-        });
-        self.on_host(index, Host::pause);
-    }
-
-    /// Ends the pause and the partitions of a replica.
-    pub(super) fn heal(&self, index: usize) {
-        let now = self.world.now();
-        if self.with(index, |replica| replica.disturbed_until == NEVER) {
-            self.note_mishap();
-            self.on_host(index, Host::resume);
-            self.on_host(index, Host::rejoin);
-            self.with(index, |replica| {
-                (replica.disturbed_until, replica.paused_until) = (now, replica.paused_until.min(now))
-            });
-        }
-    }
-
     /// Ends all faults, and starts the desired replicas that do not run.
     pub(super) fn heal_all(&self) {
-        let count = self.lock().replicas.len();
-        for index in 0..count {
+        for index in self.keys() {
             self.heal(index);
             self.revive(index);
         }
@@ -234,6 +176,39 @@ impl Service {
     pub(super) fn end(&self) {
         let state = std::mem::take(&mut *self.lock());
         drop(state);
+    }
+}
+
+impl Deployment for Service {
+    type Key = usize;
+    type Program = ReplicaState;
+
+    fn world(&self) -> &World {
+        &self.world
+    }
+
+    fn keys(&self) -> Vec<usize> {
+        (0..self.lock().replicas.len()).collect()
+    }
+
+    fn computer(&self, index: usize) -> Option<MappedMutexGuard<'_, Replica>> {
+        MutexGuard::try_map(self.lock(), |state| state.replicas.get_mut(index)).ok()
+    }
+
+    fn before_restart(&self, index: usize) {
+        if !self.setup.has_disks || self.with(index, |replica| replica.must_be_emptied) {
+            self.wipe(index);
+        }
+        self.with(index, |replica| replica.begin_process(self.world.now()));
+    }
+
+    /// A paused process cannot notice that its leases end, so it no longer counts as a holder.
+    fn before_pause(&self, index: usize) {
+        self.with(index, |replica| replica.process.holdings.clear());
+    }
+
+    fn note_mishap(&self) {
+        self.lock().last_mishap = Some(self.world.now());
     }
 }
 

@@ -13,6 +13,7 @@ use super::super::replica::{Flaw, Order};
 use super::super::service::{DIR, Service};
 use super::super::setup::{millis, pick, seconds};
 use super::{Operator, end, remove};
+use crate::deployment::Deployment as _;
 
 impl Operator<'_> {
     pub(super) async fn mishap(&mut self) {

@@ -20,6 +20,7 @@ use super::super::service::SHARDS;
 use super::super::setup::{millis, seconds, up_to};
 use super::Program;
 use crate::checks::Asked;
+use crate::deployment::Deployment as _;
 
 impl Program {
     pub(super) async fn run_whole(self, ip: IpAddr, mut orders: UnboundedReceiver<Order>) {

@@ -1,4 +1,4 @@
-//! A machine that remembers numbers, and the releases of its program.
+//! The releases of a program whose machine changes its type.
 
 use std::collections::BTreeSet;
 
@@ -7,13 +7,9 @@ use serde::{Deserialize, Serialize};
 use quorate::ServerBuilder;
 use quorate::machine::{Context, Machine, Machines};
 
-pub(super) const NAME: &str = "tally";
+use crate::deployment::tally::{NAME, Tally};
 
-/// The first type of the state.
-#[derive(Clone, Default, Serialize, Deserialize)]
-pub(super) struct Tally(Vec<u64>);
-
-/// The second type. It has the same commands and answers.
+/// The type that follows [`Tally`]. It has the same commands and answers.
 #[derive(Clone, Default, Serialize, Deserialize)]
 struct SortedTally {
     numbers: BTreeSet<u64>,
@@ -43,21 +39,6 @@ impl Release {
             Self::Converting => builder.machine::<Tally>(NAME).machine_upgrade::<Tally, SortedTally>(NAME),
             Self::Second => builder.machine::<SortedTally>(NAME),
         }
-    }
-}
-
-impl Machine for Tally {
-    type Command = u64;
-    type Reply = ();
-    type Query = ();
-    type Answer = Vec<u64>;
-
-    fn apply(&mut self, number: u64, _: &Context) {
-        self.0.push(number);
-    }
-
-    fn query(&self, (): ()) -> Vec<u64> {
-        self.0.clone()
     }
 }
 
