@@ -1,15 +1,22 @@
 //! The operations that the manual describes, and those among them that change only settings.
 
+use std::future::pending;
+use std::time::Duration;
+
 use strum::VariantArray;
 
-use quorate::client::Client;
+use quorate::client::{Client, ClientError};
 use quorate::remote::worker_secret;
 use quorate::transport::streams::Streams;
 
 use super::operator::{Operator, Outcome};
 use super::release::Release;
+use super::site::Process;
 use super::way::{Listing, Parts, Settings, Way, addresses};
 use crate::deployment::HTTP_PATH;
+
+/// An ephemeral node that shows whether a session lives.
+const HELD: &str = "/held";
 
 /// Each operation leaves at least three voters.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, VariantArray)]
@@ -17,6 +24,8 @@ pub(super) enum Operation {
     Restart,
     ReplaceDisk,
     WaitForSync,
+    /// Rolls that option out, and restarts a server after a crash.
+    EndPreviousSession,
     ChangeSecret,
     /// Between `members` and `config`, or between a `Node` without addresses and one with them.
     SwitchListing,
@@ -57,7 +66,7 @@ impl Operation {
         match self {
             Self::ChangeSecret => !matches!(way.parts, Parts::OwnTransport | Parts::Node),
             Self::SwitchListing | Self::AddVoterAndKeepLists | Self::AddVoterWithoutAddress => has_list,
-            Self::SetVoters => way.parts != Parts::Node,
+            Self::SetVoters | Self::EndPreviousSession => way.parts != Parts::Node,
             Self::RestoreOnObserver => has_list,
             Self::RescueWithoutFounding => !has_list,
             Self::MoveToSeeds => has_list && way.parts != Parts::OwnTransport,
@@ -76,6 +85,7 @@ impl Operator<'_> {
             Operation::Restart => self.roll(self.members()).await,
             Operation::ReplaceDisk => self.replace_disk().await,
             Operation::WaitForSync => self.wait_for_sync().await,
+            Operation::EndPreviousSession => self.end_previous_session().await,
             Operation::ChangeSecret => self.change_secret().await,
             Operation::SwitchListing => self.switch_listing().await,
             Operation::ReleaseMachine => self.release_machine().await,
@@ -115,6 +125,31 @@ impl Operator<'_> {
         self.ready(number).await?;
         self.deploy(|_| {});
         Ok(())
+    }
+
+    async fn end_previous_session(&mut self) -> Outcome {
+        self.roll_out(|settings| settings.ends_previous_session = true).await?;
+        self.end_faults().await;
+        self.check().await?;
+        let number = self.draw(true)?;
+        let exists = async |process: Process| Ok(process.client()?.exists(HELD).await?.is_some());
+        let until_held = async |wanted| {
+            self.until(async || match self.site.ask(number, exists).await? {
+                is_held if is_held == wanted => Ok(()),
+                is_held => Err(format!("{HELD} exists: {is_held}")),
+            })
+            .await
+        };
+        self.site.ask(number, async |process| Ok(tokio::spawn(hold(process)))).await?;
+        until_held(true).await?;
+        self.site.start(number, &self.settings);
+        self.ready(number).await?;
+        self.site.world.sleep(Duration::from_secs(1)).await;
+        let has_directory = self.settings.way.has_seeds() || self.settings.way.parts != Parts::OwnStorage;
+        if has_directory && self.site.ask(number, exists).await? {
+            return Err(format!("host {number} has not ended its previous session"));
+        }
+        until_held(false).await
     }
 
     async fn change_secret(&mut self) -> Outcome {
@@ -178,5 +213,17 @@ impl Operator<'_> {
             .await?;
         }
         Ok(())
+    }
+}
+
+/// Keeps [`HELD`] in a session of `coordinate`, until the process ends.
+async fn hold(process: Process) {
+    let work = |client: Client| async move {
+        client.create(HELD, "").ephemeral().await?;
+        pending::<Result<(), ClientError>>().await
+    };
+    if let Some(server) = &*process.server.lock().await {
+        // The operator notices a failure by the missing node.
+        let _failed = server.coordinate(work).await;
     }
 }

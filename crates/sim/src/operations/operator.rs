@@ -42,6 +42,7 @@ impl<'a> Operator<'a> {
             dir: "data".to_owned(),
             may_found: true,
             waits_for_sync: false,
+            ends_previous_session: false,
             founds_from_backup: false,
             secrets: (None, None),
             release: story.has_machine.then_some(Release::First),

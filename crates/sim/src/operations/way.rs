@@ -77,6 +77,7 @@ pub(super) struct Settings {
     pub(super) dir: String,
     pub(super) may_found: bool,
     pub(super) waits_for_sync: bool,
+    pub(super) ends_previous_session: bool,
     pub(super) founds_from_backup: bool,
     /// The bytes that the secret and the other secret repeat.
     pub(super) secrets: (Option<u8>, Option<u8>),
@@ -167,7 +168,7 @@ impl Settings {
         };
         let builder = self.release.into_iter().fold(builder, Release::add_to);
         let builder = builder.may_found(self.may_found).waits_for_sync(self.waits_for_sync);
-        Ok(builder.timing(timing()).limits(limits()))
+        Ok(builder.end_previous_session(self.ends_previous_session).timing(timing()).limits(limits()))
     }
 
     fn secured(&self, builder: ServerBuilder) -> ServerBuilder {

@@ -42,7 +42,7 @@ pub(super) async fn work(service: &Service, index: usize, server: &Server) {
 
 /// Checks that the server has all writes that were acknowledged so far.
 pub(super) async fn find_writes(service: &Service, index: usize, client: &Client) {
-    let Ok(lost) = service.ledger.find_lost(client, false).await else { return };
+    let Ok(lost) = service.ledger.find_lost(client, service.setup.is_web_service).await else { return };
     match lost {
         Some(lost) => service
             .violated("AckedIsKept", &format!("replica {index} lacks write {lost}, which was acknowledged")),
@@ -64,7 +64,7 @@ impl Clients<'_> {
     pub(super) async fn write(self, client: &Client) -> Result<(), ClientError> {
         let (service, mut rng) = (self.service, self.service.world.fork_rng());
         loop {
-            service.ledger.write(client, false).await?;
+            service.ledger.write(client, service.setup.is_web_service && rng.chance(1, 2)).await?;
             service.world.sleep(millis(500 + rng.below(1_000))).await;
         }
     }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use quorate::peer::EnsembleProblem;
 use quorate::recipes::Route;
-use quorate::types::ServerId;
+use quorate::types::{ServerId, SessionId};
 
 use super::Excused;
 use super::replica::Order;
@@ -159,6 +159,20 @@ pub(super) fn next_may_go(service: &Service, index: usize) {
             "NextMayGo",
             &format!("replica {index} is ready as an observer, while {missing} voters are down"),
         );
+    }
+}
+
+/// Checks a replica that resumes `session`: no other process may have a lease on it, not even a paused one.
+pub(super) fn lease_is_kept(service: &Service, index: usize, session: SessionId) {
+    let cluster_of = |index| service.with(index, |replica| replica.member).map(|(cluster, _)| cluster);
+    for other in service.running() {
+        let leased = service.with(other, |replica| replica.process.handle.client().ok()?.session_id());
+        if other != index && leased == Some(session) && cluster_of(other) == cluster_of(index) {
+            service.violated(
+                "LeaseIsKept",
+                &format!("replica {index} takes session {session}, on which replica {other} has a lease"),
+            );
+        }
     }
 }
 

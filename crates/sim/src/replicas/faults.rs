@@ -10,7 +10,7 @@ use quorate::types::SeededRng;
 use super::service::Service;
 use super::setup::{below, millis, pick, seconds, up_to};
 use crate::deployment::Deployment as _;
-use crate::deployment::faults::hit;
+use crate::deployment::faults::{crash_loop, hit};
 
 /// Injects faults, at most two at a time, until the future is dropped. Some hit the founding.
 pub(super) async fn inject(service: &Service) -> Infallible {
@@ -28,8 +28,12 @@ async fn one_by_one(service: &Service) -> Infallible {
     loop {
         world.sleep(gap).await;
         if let Some(victim) = victim(service, &mut rng) {
-            let duration = millis(rng.below(12_000) >> rng.below(4));
-            hit(service, &mut rng, victim, duration).await;
+            if service.setup.has_crash_loops && rng.chance(1, 3) {
+                crash_loop(service, &mut rng, victim).await;
+            } else {
+                let duration = millis(rng.below(12_000) >> rng.below(4));
+                hit(service, &mut rng, victim, duration).await;
+            }
         }
         gap = Duration::from_micros(rng.below(longest_gap.as_micros() as u64));
     }

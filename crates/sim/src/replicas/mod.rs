@@ -32,7 +32,7 @@ struct Excused;
 
 impl Swarm {
     /// Runs the world of replicas with seeds that this seed draws. Of the swarm's fields, only `keep` applies. Requires the
-    /// feature `tokio`.
+    /// feature `tokio`. Without the feature `axum`, no server is in an HTTP port, so some seeds run differently.
     #[must_use]
     pub fn run_replicas(&self, seed: u64) -> SwarmReport {
         let setup = WorldSetup::draw(&mut SeededRng::seed_from_u64(seed ^ 0x5265_706c_6963_6173));

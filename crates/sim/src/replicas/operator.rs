@@ -15,15 +15,13 @@ use super::service::{DIR, Service, State};
 use super::setup::{below, millis, pick, seconds, up_to};
 use super::{Excused, demands, faults};
 use crate::deployment::Deployment as _;
-use crate::deployment::faults::crash;
+use crate::deployment::faults::{crash, crash_loop};
 
 /// How long the operator waits beyond the time for a stop, before it kills the replica.
 const GRACE: Duration = seconds(5);
 
 /// How long the operator waits for a replica to become ready.
 const READY_TIME: Duration = seconds(20);
-
-const MAX_REPLICAS: usize = 9;
 
 /// The files of a directory.
 type Image = Vec<(String, Vec<u8>)>;
@@ -46,7 +44,11 @@ impl<'a> Operator<'a> {
             beside(self.deploy(), faults::inject(service)).await?;
         }
         self.demand_health().await?;
-        if setup.is_calm && setup.has_disks && !setup.uses_host_names && self.rng.chance(1, 6) {
+        if setup.is_calm && setup.has_crash_loops {
+            self.outlast_a_crash_loop().await?;
+        }
+        let can_clone = setup.is_calm && setup.has_disks && !setup.uses_host_names;
+        if can_clone && (self.rng.chance(1, 6) || setup.ends_previous_session) {
             self.clone_a_replica().await?;
         }
         demands::writes_are_kept(service).await;
@@ -160,7 +162,8 @@ impl<'a> Operator<'a> {
     /// Adds replicas. With disks, some are those that were removed before.
     fn scale_up(&mut self) {
         let service = self.service;
-        let count = (1 + below(&mut self.rng, 3)).min(MAX_REPLICAS.saturating_sub(service.desired().len()));
+        let count = (1 + below(&mut self.rng, 3))
+            .min(service.setup.max_replicas().saturating_sub(service.desired().len()));
         self.begin("scale_up", format!("by {count}"));
         for _ in 0..count {
             let removed = service
@@ -275,6 +278,19 @@ impl<'a> Operator<'a> {
         service.with(index, |replica| (replica.member, replica.is_restored) = (member, true));
         self.sleep_up_to(seconds(8)).await;
         service.revive(index);
+    }
+
+    /// Lets a replica crash again and again. With `end_previous_session`, no shard may then wait for a dead session.
+    async fn outlast_a_crash_loop(&mut self) -> Result<(), Excused> {
+        let service = self.service;
+        let Some(victim) = faults::victim(service, &mut self.rng) else { return Ok(()) };
+        let must_be_quick = service.setup.ends_previous_session && service.is_undisturbed();
+        service.note("step", || format!("crash_loop {victim}"));
+        crash_loop(service, &mut self.rng, victim).await;
+        if must_be_quick && service.within(READY_TIME, State::is_ready).await {
+            demands::shards_are_served(service, seconds(3)).await;
+        }
+        self.demand_health().await
     }
 
     /// Pauses a replica, and starts a copy of it. Once both run, exactly one must stop.

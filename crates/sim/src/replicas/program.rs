@@ -23,6 +23,9 @@ use super::replica::{Order, Replica, ReplicaState};
 use super::service::{DIR, Service};
 use super::{clients, demands, foundings};
 use crate::CoveragePoint;
+use crate::deployment::tally::{self, Tally};
+
+const PORT: u16 = 7100;
 
 /// How often a replica that was ready is asked again.
 const SLOW_PROBE_PERIOD: Duration = Duration::from_secs(2);
@@ -61,15 +64,19 @@ impl Program {
         let host = if setup.uses_host_names { self.name() } else { ip.to_string() };
         let state = self.service.lock();
         let mut builder = Server::builder(DIR)
-            .address(format!("{host}:7100"))
-            .seeds([format!("{}:7100", setup.domain)])
+            .address(format!("{host}:{PORT}"))
+            .seeds([format!("{}:{PORT}", setup.domain)])
             .voters(state.setting)
             .replace_after(setup.replace_after)
             .may_found(!setup.forbids_second_founding || self.service.ledger.lock().acknowledged.is_empty())
             .waits_for_sync(is_restored)
             .limits(setup.limits())
             .session_timeout(setup.session_timeout)
+            .end_previous_session(setup.ends_previous_session)
             .monitor(Arc::new(self.clone()));
+        if setup.is_web_service {
+            builder = builder.machine::<Tally>(tally::NAME);
+        }
         if setup.is_named {
             builder = builder.name(setup.domain);
         }
@@ -227,7 +234,13 @@ impl Monitor for Program {
 
     fn input(&self, _: Now, _: &Input) {}
 
-    fn output(&self, _: Now, _: &Output) {}
+    fn output(&self, _: Now, output: &Output) {
+        if let Output::Connected(connected) = output
+            && connected.resumed
+        {
+            demands::lease_is_kept(&self.service, self.index, connected.session);
+        }
+    }
 
     fn turn(&self, _: Now, status: &Status) {
         let (service, now) = (&self.service, self.service.world.now());

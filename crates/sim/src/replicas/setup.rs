@@ -9,6 +9,9 @@ use crate::disk::DiskLoss;
 use crate::host::{Addresses, Conditions};
 use crate::{Latency, StorageConfig, WorldConfig};
 
+/// The number of replicas in a large service.
+const FLEET: usize = 20;
+
 pub(super) struct WorldSetup {
     pub(super) config: WorldConfig,
     pub(super) conditions: Conditions,
@@ -54,6 +57,10 @@ pub(super) struct Setup {
     pub(super) drain_pause: Duration,
     /// Whether its job fails from time to time.
     pub(super) job_fails: bool,
+    /// Whether it has a machine, and its server is in an HTTP port.
+    pub(super) is_web_service: bool,
+    pub(super) ends_previous_session: bool,
+    pub(super) has_crash_loops: bool,
 }
 
 impl WorldSetup {
@@ -94,6 +101,17 @@ impl WorldSetup {
             (setup.drain_pause, setup.job_fails) =
                 (millis(pick(rng, [0, 500, 2_000, 6_000])), rng.chance(1, 2));
         }
+        if let [setup] = services.as_mut_slice() {
+            setup.is_web_service = rng.chance(1, 3) && setup.is_whole;
+            setup.ends_previous_session = rng.chance(2, 3) && setup.is_whole;
+            setup.has_crash_loops = rng.chance(1, 3) && setup.has_disks;
+            // Such a world costs as much as many others.
+            if rng.chance(1, 40) {
+                setup.replicas = FLEET;
+                setup.steps = 1;
+                setup.has_random_clients = false;
+            }
+        }
         Self { config, conditions, services }
     }
 }
@@ -126,7 +144,15 @@ impl Setup {
             is_whole: false,
             drain_pause: Duration::ZERO,
             job_fails: false,
+            is_web_service: false,
+            ends_previous_session: false,
+            has_crash_loops: false,
         }
+    }
+
+    /// Returns the number of replicas up to which the operator scales.
+    pub(super) const fn max_replicas(&self) -> usize {
+        if self.replicas == FLEET { FLEET + 3 } else { 9 }
     }
 
     pub(super) fn limits(&self) -> Limits {

@@ -40,7 +40,17 @@ impl Program {
                 service.world.sleep(service.setup.probe_period).await;
             }
         };
-        let running = pin!(handle.run(self.builder(ip), shutdown, |session| self.set_up(session)));
+        let builder = self.builder(ip);
+        #[cfg(feature = "axum-no-provider")]
+        let builder = if service.setup.is_web_service {
+            match crate::deployment::serve_http(super::PORT) {
+                Ok(streams) => builder.streams(streams),
+                Err(error) => return self.stopped(&error),
+            }
+        } else {
+            builder
+        };
+        let running = pin!(handle.run(builder, shutdown, |session| self.set_up(session)));
         let (Either::Left((ended, _)) | Either::Right((ended, _))) = select(running, pin!(beside)).await;
         match ended {
             Ok(()) => {}
