@@ -280,7 +280,7 @@ impl Client {
     /// session, and other clients may hold its locks. The last fifth is a margin for clocks that drift: the client's clock and
     /// each server's may run up to 10 % too fast or too slow.
     ///
-    /// With the server's option `end_previous_session`, this holds only while the process lives.
+    /// With the server's option `end_previous_session`, this holds only while the process and its tokio runtime live.
     #[must_use]
     #[doc(alias("lease"))]
     pub fn valid_until(&self) -> Option<Time> {

@@ -400,8 +400,9 @@ impl ServerBuilder {
     /// with a [fencing token](crate::recipes::Guard::token).
     ///
     /// A locked file in the directory proves that the process has ended. That needs Linux. After a reboot, on another machine, in a
-    /// copy of the directory, or with a fixed list and a custom storage, the session expires as usual. Leave the option off if you
-    /// clone running virtual machines with their memory, because such a clone looks like its original.
+    /// copy of the directory, or with a fixed list and a custom storage, the session expires as usual. That can also happen if the server
+    /// has stopped before its process. Leave the option off if you clone running virtual machines with their memory, because such a clone looks
+    /// like its original.
     pub fn end_previous_session(self, ends_previous_session: bool) -> Self {
         Self { ends_previous_session, ..self }
     }

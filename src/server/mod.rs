@@ -20,12 +20,12 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
-use tokio::runtime::Handle;
+use tokio::runtime::{EnterGuard, Handle};
 use tokio::sync::watch;
 
 use self::closing::Closing;
 use self::replicas::Replica;
-use crate::client::{Client, ClientError, ClientOptions};
+use crate::client::{Client, ClientDriver, ClientError, ClientOptions};
 use crate::node::Node;
 use crate::platform::{Platform, QuorumThread, run_on};
 use crate::recipes::until_result;
@@ -137,19 +137,20 @@ impl Server {
     ///
     /// Returns an error if an option is invalid, or there is no tokio runtime.
     pub fn client_with(&self, options: ClientOptions) -> Result<Client, ClientError> {
-        let _entered = self.host.as_ref().filter(|_| Handle::try_current().is_err()).map(Handle::enter);
+        let _entered = self.enter_runtime();
         start_client(&self.node, options)
     }
 
     /// Like [`client`](Self::client). With `end_previous_session`, the session gets a file.
     fn coordinating_client(&self) -> Result<Client, ClientError> {
         let Some(files) = &self.closing.session_files else { return self.client() };
-        let runtime =
-            Handle::try_current().ok().or_else(|| self.host.clone()).ok_or(ClientError::NoRuntime)?;
-        let (client, driver) = Client::new([&self.node], self.node.clock(), self.client_options.clone())?;
-        client.report_to(self.node.host_state());
-        runtime.spawn(files.clone().drive(driver));
-        Ok(client)
+        let _entered = self.enter_runtime();
+        start_client_in(&self.node, self.client_options.clone(), |driver| files.clone().drive(driver))
+    }
+
+    /// Enters the runtime of the start, unless the caller has one.
+    fn enter_runtime(&self) -> Option<EnterGuard<'_>> {
+        if Handle::try_current().is_ok() { None } else { self.host.as_ref().map(Handle::enter) }
     }
 
     /// Runs `work` with a new client, and again with another one each time the session expires; see
@@ -338,9 +339,18 @@ impl fmt::Debug for Server {
 
 /// Starts a client that does not keep `node` running.
 fn start_client(node: &Node, options: ClientOptions) -> Result<Client, ClientError> {
+    start_client_in(node, options, |driver| driver)
+}
+
+/// Like [`start_client`], with a `task` that runs the driver.
+fn start_client_in<F: Future<Output = ()> + Send + 'static>(
+    node: &Node,
+    options: ClientOptions,
+    task: impl FnOnce(ClientDriver) -> F,
+) -> Result<Client, ClientError> {
     let (client, driver) = Client::new([node], node.clock(), options)?;
     client.report_to(node.host_state());
-    Handle::try_current().map_err(|_| ClientError::NoRuntime)?.spawn(driver);
+    Handle::try_current().map_err(|_| ClientError::NoRuntime)?.spawn(task(driver));
     Ok(client)
 }
 

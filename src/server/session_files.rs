@@ -37,12 +37,13 @@ impl SessionFiles {
                 tracing::warn!(%session, %error, "cannot write the file of a session; after a crash, that session must expire");
             })
         };
-        // If this task is dropped, the driver is dropped first. So the lease ends before the lock.
+        // If the runtime ends, that counts as a crash. The driver is dropped first, so the lease ends before the lock.
         let ((), lock) = join(driver, off_the_runtime(&*self.platform, create)).await;
-        // The process outlives its client, and may still rely on the last lease. So no later start may find the file unlocked.
+        // Other tasks may still rely on the last lease. So while the process lives, no start may find the file unlocked.
         let remove = move || {
-            drop(self.files.remove(&name_of(session)));
-            drop(lock);
+            if self.files.remove(&name_of(session)).is_err() {
+                std::mem::forget(lock);
+            }
         };
         drop(off_the_runtime(&*self.platform, remove).await);
     }

@@ -8,7 +8,7 @@ use quorate::client::ClientError;
 use quorate::storage::fs::FileSystem as _;
 use quorate::{Client, Server};
 use quorate_sim::World;
-use quorate_sim::disk::SimDisk;
+use quorate_sim::disk::{DiskFault, OperationKind, SimDisk};
 
 use super::support::{Replica, check, seconds};
 
@@ -125,12 +125,16 @@ fn file_from_before_a_reboot_ends_no_session() {
 
 #[test]
 fn second_server_of_a_living_process_ends_no_session() {
-    for pause in [0, 1] {
+    for (pause, removal_fails) in [(0, false), (1, false), (1, true)] {
         check(0..1, async |world: World| {
             let replica = start(&world);
             let _client = hold(&replica).await;
+            let disk = replica.host.disk("data");
             let restart = async move |server: Server| {
                 server.stop().await;
+                if removal_fails {
+                    disk.fail_next(&[OperationKind::Metadata], DiskFault::Error);
+                }
                 tokio::time::sleep(seconds(pause)).await;
                 let builder = Server::builder("data").address("app-0.app:7100").seeds(["app:7100"]).voters(1);
                 (Some(builder.secret([7; 32]).end_previous_session(true).start().await.unwrap()), ())
