@@ -301,6 +301,12 @@ impl<'a> Operator<'a> {
         service.lock().has_clone = true;
         let copy = add_replica(service);
         self.install(copy, &self.image_of(original));
+        if service.setup.ends_previous_session {
+            // The copy must get the chance to end the session of its original.
+            service
+                .within(seconds(5), |state| state.replicas.get(copy).is_some_and(|copy| copy.is_ready()))
+                .await;
+        }
         self.sleep_up_to(seconds(15)).await;
         service.heal(original);
         let runs = |state: &State, index: usize| {
