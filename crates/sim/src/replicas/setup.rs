@@ -106,9 +106,10 @@ impl WorldSetup {
             setup.ends_previous_session = rng.chance(2, 3) && setup.is_whole;
             setup.has_crash_loops = rng.chance(1, 3) && setup.has_disks;
             // Such a world costs as much as many others. With one voter, it would mostly be excused for a split brain.
-            if rng.chance(1, 40) && setup.voters > 1 {
+            if rng.chance(1, 80) && setup.voters > 1 {
                 setup.replicas = FLEET;
                 setup.steps = 1;
+                setup.drain_pause = Duration::ZERO;
                 setup.has_random_clients = false;
             }
         }
