@@ -3,6 +3,8 @@
 //! That is the operating system, unless the simulator has put itself in its place. So the code that starts a server runs
 //! unchanged in a test.
 
+#[cfg(target_os = "linux")]
+mod linux_locks;
 mod locks;
 mod thread;
 
@@ -134,7 +136,7 @@ impl Platform for System {
 
     #[cfg(target_os = "linux")]
     fn file_locks(&self, dir: &Path) -> io::Result<Arc<dyn FileLocks>> {
-        Ok(Arc::new(locks::linux::OsLocks::new(dir)?))
+        Ok(Arc::new(linux_locks::OsLocks::new(dir)?))
     }
 
     fn network(&self) -> Arc<dyn StreamNetwork> {

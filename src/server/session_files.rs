@@ -1,7 +1,7 @@
 //! Proves that the process of an earlier session has ended, for [`end_previous_session`](super::ServerBuilder::end_previous_session).
 //!
 //! While a client runs, it holds a lock on the file `session-<session>`. The file has the session's password, followed by the
-//! file's own [identity](LockedFile::identity). Whoever gets the lock and finds that identity has the very lock that the client
+//! file's own [identity](LockedFile::identity). A start that gets the lock and finds that identity has the very lock that the client
 //! had, so the client is gone. A free lock alone proves nothing: that of a copy is free while the original runs.
 //!
 //! The file is not synced, because the identity changes with a reboot. Its name must not be that of an unfinished
