@@ -412,6 +412,7 @@ impl Driver {
                 Output::Halt(why) => return Err(why.into()),
             }
         }
+        self.report_voters();
         Ok(self.start_machine_tasks(now) || any)
     }
 

@@ -34,11 +34,12 @@ mod stored_state;
 mod tests;
 mod unsent;
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 use std::task::{Context, Poll};
 
 use futures::channel::{mpsc, oneshot};
@@ -110,6 +111,8 @@ struct Target {
     shared: Arc<Shared>,
 }
 
+type VotersListener = Box<dyn Fn(BTreeSet<ServerId>) + Send + Sync>;
+
 /// The state that the handles and the future share.
 struct Shared {
     next_client: AtomicU64,
@@ -121,6 +124,7 @@ struct Shared {
     /// The problems that a replica with seeds has found outside its server.
     problems: Mutex<Vec<EnsembleProblem>>,
     host_state: Arc<HostState>,
+    voters_listener: OnceLock<VotersListener>,
     /// Counts and limits the unsent bytes, summed over all clients.
     unsent: Arc<Budget>,
     /// The driver, for direct reads. With its type here, the debug information of the whole peer would be compiled with each part of
@@ -188,6 +192,7 @@ impl Node {
             awaits_readiness: AtomicBool::new(config.peer.list_is_only_initial),
             problems: Mutex::default(),
             host_state: Arc::default(),
+            voters_listener: OnceLock::new(),
             unsent: Budget::new(config.unsent_len),
             idle: idle.clone(),
             config,
@@ -207,6 +212,13 @@ impl Node {
             idle.run(driver).await
         };
         Ok((node, NodeDriver(Box::pin(run))))
+    }
+
+    /// Passes the configured voters to `listener`, and from then on the present and the next ones. Call it once, before the driver runs.
+    #[cfg(feature = "tokio-no-provider")]
+    pub(crate) fn report_voters_to(&self, listener: VotersListener) {
+        listener(self.shared.config.peer.ensemble.voter_ids().collect());
+        self.shared.voters_listener.get_or_init(|| listener);
     }
 
     /// Returns the id of the server.

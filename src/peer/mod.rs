@@ -52,7 +52,7 @@ mod start_check;
 #[cfg(test)]
 mod tests;
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -453,6 +453,11 @@ impl Peer {
     /// that is invalid or belongs to another ensemble is ignored.
     pub fn restore_acknowledged(&mut self, record: &[u8]) {
         self.core.protocol.restore_acknowledged(record);
+    }
+
+    /// Returns the servers that vote now or after the change in progress, if they may have changed since the last call.
+    pub(crate) const fn poll_voters(&mut self) -> Option<BTreeSet<ServerId>> {
+        self.core.members.new_voters.take()
     }
 
     /// Returns the members in effect, and their version.

@@ -230,6 +230,7 @@ impl Start {
             .readiness
             .iter()
             .for_each(|readiness| node.host_state().set_readiness(Arc::clone(readiness)));
+        follow_voters(&node, Weak::clone(&links));
         let (replica, companion) = replica.unzip();
         let (end, ended) = watch::channel(None);
         let own_port = port.clone();
@@ -519,6 +520,15 @@ fn has_placeholders(members: &Addresses) -> bool {
 fn start_links(port: Arc<Port>, config: &PeerConfig) -> (Arc<dyn Transport>, Weak<Links>) {
     let links = Arc::new(Links::start(port, config.cluster, config.server, &config.all_addresses()));
     (Arc::clone(&links) as _, Arc::downgrade(&links))
+}
+
+/// Lets the server's own links know the voters. A custom transport decides by itself which connections it keeps.
+fn follow_voters(node: &Node, links: Weak<Links>) {
+    node.report_voters_to(Box::new(move |voters| {
+        if let Some(links) = links.upgrade() {
+            links.set_voters(voters);
+        }
+    }));
 }
 
 /// Runs the node and its companion. Returns once the node has released its storage and its transport.

@@ -263,6 +263,10 @@ impl Ensemble {
         Ok(grouped)
     }
 
+    pub(crate) fn voter_ids(&self) -> impl Iterator<Item = ServerId> + '_ {
+        self.members().filter(|(_, member)| member.voting).map(|(server, _)| server)
+    }
+
     fn member_mut(&mut self, server: ServerId) -> Result<&mut Member, EnsembleError> {
         self.members.get_mut(&server).ok_or(EnsembleError::Unknown(server))
     }
