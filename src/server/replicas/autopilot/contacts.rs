@@ -79,6 +79,11 @@ impl Contacts {
         self.0.values()
     }
 
+    /// Returns whether the seeds of another replica have lately led to this one.
+    pub(super) fn was_called_as_seed(&self) -> bool {
+        self.all().any(|contact| contact.caller_at.is_some())
+    }
+
     /// Returns the contacts, the latest first, without those whose directory or address a later process has.
     pub(super) fn current(&self) -> impl Iterator<Item = &Contact> {
         let mut contacts: Vec<_> = self.all().collect();

@@ -6,7 +6,7 @@
 //! | `report`, `record`, `rules` | what replicas send each other, keep in their directories, and keep in the tree |
 //! | `search`, `contacts` | the calls to other replicas, and what is known from them |
 //! | `joining`, `founding` | a replica without an id, and the rule by which it gets one |
-//! | `member`, `ending` | a replica whose server runs, and its last seconds |
+//! | `member`, `pace`, `ending` | a replica whose server runs, its calls without a leader, and its last seconds |
 //! | `leader`, `plan` | the leader's changes of the members |
 //! | `awaited` | what a replica waits for, and the advice for its operator |
 //!
@@ -22,6 +22,7 @@ mod io;
 mod joining;
 mod leader;
 mod member;
+mod pace;
 mod plan;
 mod record;
 mod report;
