@@ -56,9 +56,11 @@ impl fmt::Debug for StartError {
 #[derive(Clone, PartialEq, Eq, Debug, Error)]
 #[non_exhaustive]
 pub enum ReplicaError {
-    /// A new replica has reached members of two ensembles, and has joined neither.
+    /// A new replica has reached members of two ensembles, and has joined neither. Or this replica's directory is of an ensemble
+    /// with another name, to which no seed leads.
     #[error(
-        "{one} and {other} belong to two different ensembles; correct the seeds, or give each ensemble its own secret"
+        "{one} and {other} belong to two different ensembles, or differ in their `name`; correct the seeds, or give \
+         each ensemble its own secret"
     )]
     #[non_exhaustive]
     TwoEnsembles {

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use quorate::peer::EnsembleProblem;
 use quorate::transport::tcp::Security;
-use quorate::{Server, ServerBuilder};
+use quorate::{ReplicaError, Server, ServerBuilder, StartError};
 use quorate_sim::World;
 
 use super::support::{Replica, check, seconds};
@@ -104,6 +104,62 @@ fn two_ensembles_both_report_a_problem_once_the_seeds_of_one_lead_to_the_other()
         for replica in [blue, green] {
             let problems = replica.node().await.problems().await.unwrap();
             assert!(matches!(problems[..], [EnsembleProblem::SecondEnsemble { .. }]), "{problems:?}");
+        }
+    });
+}
+
+/// Ends `original`, and starts a host with a copy of its directory, and with this name and seed.
+fn move_directory(
+    world: &World,
+    original: &Replica,
+    host: &str,
+    name: &'static str,
+    seed: &'static str,
+) -> Replica {
+    original.host.crash();
+    let copy = Replica::with(world, host, move |builder| builder.name(name).seeds([seed]));
+    let disk = original.host.disk("data");
+    for file in disk.files() {
+        copy.host.disk("data").put_file(&file, &disk.contents(&file).unwrap());
+    }
+    copy
+}
+
+async fn production(world: &World, hosts: [&str; 3]) -> [Replica; 3] {
+    let replicas = hosts
+        .map(|host| Replica::with(world, host, |builder| builder.name("production").seeds(["app:7100"])));
+    replicas[0].client().await.put("/a", "x").await.unwrap();
+    world.sleep(seconds(1)).await;
+    replicas
+}
+
+#[test]
+fn copy_with_another_name_and_other_seeds_does_not_replace_its_original() {
+    check(0..1, async |world: World| {
+        let [original, ..] = &production(&world, ["a.app", "b.app", "c.app"]).await;
+        let copy = move_directory(&world, original, "a.staging", "staging", "staging:7100");
+        world.sleep(seconds(20)).await;
+        assert!(!copy.host.is_running());
+        let error = copy.error().await;
+        assert!(matches!(error, StartError::Replica(ReplicaError::TwoEnsembles { .. })), "{error}");
+
+        // This time, the original returns while the copy waits.
+        copy.host.restart();
+        world.sleep(seconds(4)).await;
+        original.host.restart();
+        let error = copy.error().await;
+        assert!(matches!(error, StartError::Replica(ReplicaError::Copied(_))), "{error}");
+        original.ready(&world).await;
+    });
+}
+
+#[test]
+fn rollout_renames_replicas_at_new_addresses_even_if_their_seed_leads_to_only_one() {
+    check(0..1, async |world: World| {
+        let old = production(&world, ["a.app", "b.hidden", "c.hidden"]).await;
+        for (old, host) in old.iter().zip(["d.app", "e.hidden", "f.hidden"]) {
+            let renamed = move_directory(&world, old, host, "orders", "app:7100");
+            assert_eq!(renamed.client().await.get("/a").linearizable().await.unwrap().bytes(), "x");
         }
     });
 }

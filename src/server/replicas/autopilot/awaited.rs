@@ -21,6 +21,8 @@ pub(super) enum Awaited {
     SeenEnsemble(Addresses),
     /// The end of the processes at these seeds, which have another credential or name, or a fixed list.
     Strangers(Addresses),
+    /// A seed that leads to its own ensemble, which runs at these addresses with another name.
+    SeedToOtherName(Addresses),
     /// The end of the leases that the ensemble of a backup may have granted.
     Leases(Duration),
     /// More new replicas. Of those that are `present`, the `unwilling` ones do not found an ensemble now.
@@ -94,6 +96,11 @@ impl fmt::Display for Waiting {
                  with a fixed list of `members`. Give all replicas the same ones, or correct the `seeds`. To move from a fixed \
                  list to seeds, save a backup, stop those servers, and start the replicas with `found_from`. If those processes \
                  have ended for good, restart this replica"
+            ),
+            Awaited::SeedToOtherName(at) => write!(
+                f,
+                "its `seeds` to lead to the ensemble of its directory, which runs at {at} with another `name`. To rename that \
+                 ensemble, correct the `seeds`. To run a copy of it, start from a backup with `found_from`"
             ),
             Awaited::Leases(left) => write!(
                 f,
