@@ -3,6 +3,7 @@
 mod chroots;
 mod deployments;
 mod expiry;
+mod fleets;
 mod interrupted_restore;
 mod machines;
 mod mistakes;

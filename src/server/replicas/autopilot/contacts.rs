@@ -141,6 +141,10 @@ impl Contact {
         self.seed_at.is_some() || self.caller_at.is_some()
     }
 
+    pub(super) fn has_answered_as_seed(&self, since: Time) -> bool {
+        self.seed_at.is_some_and(|at| at >= since)
+    }
+
     pub(super) fn is_recent(&self, now: Time) -> bool {
         now.since(self.heard_at) < RECENT
     }

@@ -23,7 +23,7 @@ pub(super) struct Pace {
 }
 
 impl Pace {
-    /// Starts the waits, after the server has `served` for this time. A short service does not count: a server that keeps losing its
+    /// Starts the waits, after the server has `served` for this time. A short service only interrupts them: a server that keeps losing its
     /// leader, as to a copy of itself, would never call anybody.
     pub(super) fn handle_lost_leader(&mut self, now: Time, served: Duration, members: usize, random: u64) {
         let period = period(members);
@@ -31,6 +31,8 @@ impl Pace {
             self.next_round = now + INTERVAL;
             // The observers must not all make their full rounds in the same second.
             self.first_full_round = now + period * (50 + (random % 100) as u32) / 100;
+        } else {
+            self.first_full_round += served;
         }
     }
 
@@ -65,12 +67,12 @@ mod tests {
     }
 
     #[test]
-    fn short_service_postpones_no_round() {
+    fn short_service_does_not_restart_the_waits() {
         let mut pace = Pace::default();
         pace.handle_lost_leader(at(60), Duration::from_secs(60), 50, 50);
         pace.handle_lost_leader(at(69), Duration::from_secs(8), 50, 50);
         assert_eq!(pace.next_round(), at(61));
-        assert_eq!([69, 70].map(|second| pace.is_full_round_due(at(second), 50)), [false, true]);
+        assert_eq!([77, 78].map(|second| pace.is_full_round_due(at(second), 50)), [false, true]);
     }
 
     #[test]
