@@ -3,6 +3,7 @@
 
 use std::fs;
 use std::io;
+use std::io::ErrorKind::{InvalidInput, PermissionDenied, ReadOnlyFilesystem, Unsupported};
 use std::path::{Path, PathBuf};
 
 /// One directory of files, without subdirectories.
@@ -113,8 +114,11 @@ impl OsFileSystem {
         };
         create_directory(&dir, &mut { sync })?;
         // An earlier start may have ended before this sync. Below a parent that cannot be read, another user has made the directory.
+        // Below one that cannot be synced, such as a read-only image, the directory is a mount point.
+        let is_foreign =
+            |kind| matches!(kind, PermissionDenied | ReadOnlyFilesystem | InvalidInput | Unsupported);
         match dir.parent().map(sync) {
-            Some(Err(error)) if error.kind() != io::ErrorKind::PermissionDenied => Err(error),
+            Some(Err(error)) if !is_foreign(error.kind()) => Err(error),
             _ => Ok(Self { dir }),
         }
     }
@@ -344,6 +348,13 @@ mod tests {
     fn relative_path_is_resolved_when_the_directory_is_opened() {
         let files = OsFileSystem::new(".").unwrap();
         assert!(Path::new(&files.display("log")).is_absolute());
+    }
+
+    #[test]
+    #[cfg(target_os = "linux")]
+    fn directory_opens_below_a_parent_that_cannot_be_synced() {
+        // Like squashfs, procfs has no sync.
+        OsFileSystem::new("/proc/self/fd").unwrap();
     }
 
     #[test]
