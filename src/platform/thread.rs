@@ -19,6 +19,9 @@ use tracing::{Dispatch, dispatcher};
 /// the pages that are used take memory.
 const STACK_LEN: usize = if usize::BITS < 64 { 16 << 20 } else { 128 << 20 };
 
+/// The size of the stack if the process has a limit on its memory that is too low for that. It is that of a main thread.
+const SMALL_STACK_LEN: usize = 8 << 20;
+
 /// How long the end of the host's runtime waits for this one.
 const END_LIMIT: Duration = Duration::from_secs(1);
 
@@ -47,16 +50,25 @@ impl QuorumThread {
     ///
     /// Returns an error if the operating system provides no thread.
     pub fn start() -> io::Result<Self> {
-        // Tokio panics if it gets no thread, and the host may abort at a panic. So this tries first.
+        Self::with_stack(STACK_LEN).or_else(|error| {
+            let thread = Self::with_stack(SMALL_STACK_LEN)?;
+            tracing::info!(%error, "the system refuses a large stack, so the server's thread gets {} MiB", SMALL_STACK_LEN >> 20);
+            Ok(thread)
+        })
+    }
+
+    fn with_stack(len: usize) -> io::Result<Self> {
+        // Tokio panics if it gets no thread, and the host may abort at a panic. So this tries first, with room for two: a lookup of a
+        // name needs another thread with the same stack.
         let current = || dispatcher::get_default(Dispatch::clone);
-        let global = thread::Builder::new().stack_size(STACK_LEN).spawn(current)?.join().ok();
+        let global = thread::Builder::new().stack_size(2 * len).spawn(current)?.join().ok();
         // Any scoped subscriber changes how the whole process logs, so none is set without need. `Debug` shows the address.
         let subscriber = Some(current()).filter(|own| format!("{:?}", Some(own)) != format!("{global:?}"));
         // A runtime of the other kind would panic at `block_in_place` in a machine.
         let runtime = Builder::new_multi_thread()
             .worker_threads(1)
             .thread_name("quorate-quorum")
-            .thread_stack_size(STACK_LEN)
+            .thread_stack_size(len)
             // A task can take milliseconds, and the others get no I/O events until the next poll.
             .event_interval(1)
             .on_thread_start(move || std::mem::forget(subscriber.as_ref().map(dispatcher::set_default)))
@@ -136,5 +148,30 @@ impl<T> Drop for Lent<T> {
     fn drop(&mut self) {
         let work = self.0.lock().take();
         drop(work);
+    }
+}
+
+#[cfg(all(test, target_os = "linux"))]
+mod tests {
+    use std::process::Command;
+
+    use super::*;
+
+    #[test]
+    fn thread_runs_blocking_tasks() {
+        let (thread, (done, result)) = (QuorumThread::start().unwrap(), std::sync::mpsc::channel());
+        thread.handle().spawn_blocking(move || done.send(()));
+        result.recv_timeout(Duration::from_secs(60)).unwrap();
+    }
+
+    #[test]
+    fn limit_on_data_that_fits_no_large_stack_or_only_one_is_enough() {
+        for mib in [100, 200] {
+            let script = format!("ulimit -d {} && exec \"$0\" thread_runs_blocking_tasks", mib << 10);
+            let child =
+                Command::new("sh").args(["-c", &script]).arg(std::env::current_exe().unwrap()).output();
+            let report = String::from_utf8(child.unwrap().stdout).unwrap();
+            assert!(report.contains("ok. 1 passed"), "{mib} MiB: {report}");
+        }
     }
 }
