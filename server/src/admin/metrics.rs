@@ -11,6 +11,7 @@ use serde_json::{Map, Value};
 use super::Admin;
 use super::facts::Facts;
 use crate::disk;
+use crate::log_writer::lost_lines;
 use crate::observe::Totals;
 
 /// Handles `GET /metrics`.
@@ -58,6 +59,7 @@ pub(super) fn collect(facts: &Facts) -> Vec<Metric> {
             "Scheduled backups that have failed since the last one that was saved",
             f64::from(facts.backup_failures),
         ),
+        counter("lost_log_lines", "Lines of the log that could not be written", lost_lines()),
     ];
     all.extend(file_metrics());
     all.extend(metrics::collect(facts));

@@ -14,7 +14,6 @@ use std::pin::pin;
 use std::process::{Command, ExitCode};
 
 use crate::config::image::{self, HEADING};
-use crate::console::errln;
 use crate::data_dir;
 use crate::error::RunError;
 use crate::input::{self, MAX_CONFIG_LEN, MAX_VALUE_LEN};
@@ -51,7 +50,7 @@ pub(crate) async fn main(options: &ContainerOptions) -> ExitCode {
         _ => return run::exit_code(result),
     };
     let code = run::exit_code(result);
-    errln!("quorate: {advice}");
+    crate::log_writer::write_plain(&advice);
     code
 }
 

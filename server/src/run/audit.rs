@@ -15,7 +15,7 @@ use crate::environment::environment;
 use crate::observe::Counters;
 use crate::shell::acl_text;
 
-pub(super) const TARGET: &str = "audit";
+pub(super) const TARGET: &str = crate::log_writer::AUDIT_TARGET;
 
 /// The monitor of a server that has an audit log.
 pub(super) struct Audit {

@@ -6,6 +6,7 @@ use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::util::SubscriberInitExt as _;
 
 use super::log_limit::LogLimit;
+use crate::log_writer::LogWriter;
 
 /// The format of the log.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, clap::ValueEnum)]
@@ -28,8 +29,10 @@ pub(crate) fn start_at(format: LogFormat, level: &str) {
     let filter =
         format!("{}=info", super::audit::TARGET).parse().into_iter().fold(filter, EnvFilter::add_directive);
     // The subscriber would report a failed write with `eprintln!`, which fails too, and panics.
-    let log =
-        tracing_subscriber::fmt().log_internal_errors(false).with_env_filter(filter).with_writer(io::stderr);
+    let log = tracing_subscriber::fmt()
+        .log_internal_errors(false)
+        .with_env_filter(filter)
+        .with_writer(LogWriter::Lossy);
     let started = Instant::now();
     let limit = LogLimit::new(move || started.elapsed());
     let result = match format {

@@ -19,7 +19,7 @@ use std::path::Path;
 use std::pin::pin;
 use std::process::ExitCode;
 
-use crate::console::errln;
+use crate::log_writer;
 use crate::setup::Setup;
 
 pub(crate) use certificates::expiry_warning;
@@ -65,7 +65,7 @@ pub(crate) fn exit_code(result: Result<(), RunError>) -> ExitCode {
     let Err(failure) = result else { return ExitCode::SUCCESS };
     // The log may be JSON, or go elsewhere, so print the reason as plain text too.
     tracing::error!("{failure}");
-    errln!("quorate: {failure}");
+    log_writer::write_plain(&failure.to_string());
     failure.exit_code()
 }
 

@@ -1,5 +1,8 @@
 //! Tests of output that cannot be written.
 
+use std::io::Write as _;
+use std::os::fd::OwnedFd;
+use std::os::unix::net::UnixStream;
 use std::process::Stdio;
 
 use tokio::process::Command;
@@ -44,6 +47,26 @@ async fn server_serves_although_its_log_cannot_be_written() {
     assert_eq!(exit_code(&["lock", "/0", "--server", &address]).await, Some(1));
     assert_eq!(exit_code(&["dump", "--server", &address]).await, Some(1));
 
+    exit_code(&["stop", file]).await;
+    assert_eq!(process.wait().await.unwrap().code(), Some(0));
+}
+
+#[tokio::test]
+async fn server_serves_and_counts_its_lost_lines_while_the_reader_of_its_log_stalls() {
+    let (_reader, mut log) = UnixStream::pair().unwrap();
+    log.set_nonblocking(true).unwrap();
+    while log.write(&[b'\n'; 512]).is_ok() {}
+    log.set_nonblocking(false).unwrap();
+    let dir = TempDir::new();
+    let server = TestServer::standalone(&dir, "");
+    let file = server.file.to_str().unwrap();
+    let mut process = unread(&["server", file]).stderr(OwnedFd::from(log)).spawn().unwrap();
+    wait_until("the server is ready", || async {
+        get(server.admin, "/health/ready", "localhost").await.filter(|(code, _)| *code == 200)
+    })
+    .await;
+    let (_, metrics) = get(server.admin, "/metrics", "localhost").await.unwrap();
+    assert_ne!(metrics.lines().find_map(|line| line.strip_prefix("lost_log_lines ")).unwrap(), "0");
     exit_code(&["stop", file]).await;
     assert_eq!(process.wait().await.unwrap().code(), Some(0));
 }
