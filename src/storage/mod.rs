@@ -130,6 +130,12 @@ pub trait Storage: Send + Sync {
         None
     }
 
+    /// Returns whether another program has deleted files that a restart needs. Must not block.
+    #[doc(hidden)]
+    fn has_deleted_files(&self) -> bool {
+        false
+    }
+
     /// Returns the location of the data, for messages.
     fn location(&self) -> String {
         "the storage".to_owned()

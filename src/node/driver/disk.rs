@@ -1,4 +1,4 @@
-//! Watches the disk: how much space it has, and whether it hangs.
+//! Watches the disk: how much space it has, whether it hangs, and whether the files are still there.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -72,6 +72,8 @@ impl Driver {
             location: location(),
         };
         let full = self.space.free_at.map(|_| EnsembleProblem::DiskFull { location: location() });
-        self.calls.slow(now.time).map(hangs).into_iter().chain(full)
+        let deleted =
+            self.storage.has_deleted_files().then(|| EnsembleProblem::FilesDeleted { location: location() });
+        self.calls.slow(now.time).map(hangs).into_iter().chain(full).chain(deleted)
     }
 }

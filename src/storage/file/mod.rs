@@ -82,6 +82,8 @@ pub struct FileStorage {
     threads: Option<Threads>,
     /// Whether the check of the [`unchecked`] segments has to be started, or resumed.
     is_check_due: Arc<AtomicBool>,
+    /// The last result of [`lacks_files`].
+    lacks_files: Arc<AtomicBool>,
 }
 
 type Job = Box<dyn FnOnce() + Send>;
@@ -172,6 +174,7 @@ impl FileStorage {
             pace: Arc::default(),
             threads: None,
             is_check_due: Arc::new(AtomicBool::new(true)),
+            lacks_files: Arc::default(),
         })
     }
 
@@ -304,6 +307,16 @@ impl Storage for FileStorage {
         self.core.reserve.measured()
     }
 
+    fn has_deleted_files(&self) -> bool {
+        // As in `free_bytes`, the caller gets the result of the call before. Without threads, a look could block it.
+        if let Some(threads) = &self.threads {
+            let (fs, result) = (self.core.reserve.clone(), Arc::clone(&self.lacks_files));
+            let look = move || result.store(lacks_files(&fs), Ordering::Relaxed);
+            drop(threads.post(Worker::Reads, Box::new(look)));
+        }
+        self.lacks_files.load(Ordering::Relaxed)
+    }
+
     fn location(&self) -> String {
         self.core.location()
     }
@@ -363,6 +376,17 @@ pub(crate) fn has_data(names: &[String]) -> bool {
     names
         .iter()
         .any(|name| name == control::CONTROL || name.starts_with("log-") || name.starts_with("snapshot-"))
+}
+
+/// Returns whether a recovered directory has lost its control record or its log. Writes to the open files still succeed then.
+fn lacks_files(fs: &dyn FileSystem) -> bool {
+    match fs.list() {
+        Ok(names) => {
+            let has_log = names.iter().any(|name| segment::segment_number(name).is_some());
+            !has_log || !names.iter().any(|name| name == control::CONTROL)
+        }
+        Err(error) => error.kind() == io::ErrorKind::NotFound,
+    }
 }
 
 fn ended() -> StorageError {
