@@ -56,7 +56,7 @@ pub(super) type Accepted = Box<dyn FnOnce() -> io::Result<Box<dyn Stream>> + Sen
 
 type Queue = mpsc::Sender<Accepted>;
 
-/// Opens a stream to an address. It may use the network of the platform, with a limit for the connect.
+/// Opens a stream to a resolved address. It may use the network of the platform, with a limit for the connect.
 pub(super) type Open = dyn Fn(String, Arc<dyn StreamNetwork>, Duration) -> BoxFuture<'static, io::Result<Box<dyn Stream>>>
     + Send
     + Sync;
@@ -151,16 +151,36 @@ pub(crate) fn lingering(stream: impl AsyncRead + AsyncWrite + Send + 'static) ->
     Box::new(Lingering::new(boxed(stream)))
 }
 
+/// Returns the resolved address of an HTTP port, such as `app:80 (10.0.0.1:80)`. It keeps the name, because a proxy may route by that.
+fn join_name(name: &str, found: &[String]) -> io::Result<String> {
+    match found {
+        [] => Err(io::Error::new(io::ErrorKind::NotFound, "the name has no address")),
+        [only] if only == name => Ok(name.to_owned()),
+        _ => Ok(format!("{name} ({})", found.join(", "))),
+    }
+}
+
+/// Reverses [`join_name`].
+#[cfg(feature = "http-no-provider")]
+pub(super) fn split_name(resolved: &str) -> (&str, Vec<String>) {
+    let (name, found) = resolved.trim_end_matches(')').split_once(" (").unwrap_or((resolved, resolved));
+    (name, found.split(", ").map(str::to_owned).collect())
+}
+
 #[async_trait]
 impl StreamNetwork for Streams {
-    /// The host may need the name, for its own TLS or a proxy.
     async fn resolve(&self, address: &str) -> io::Result<Vec<String>> {
+        if self.is_http {
+            return Ok(vec![join_name(address, &self.names.resolve(address).await?)?]);
+        }
+        // The host may need the name, for its own TLS or a proxy.
         Ok(vec![address.to_owned()])
     }
 
     async fn resolve_each(&self, address: &str) -> io::Result<Vec<String>> {
         match self.names.resolve(address).await {
             Ok(several) if several.len() > 1 => Ok(several),
+            found if self.is_http => Ok(vec![join_name(address, &found?)?]),
             _ => self.resolve(address).await,
         }
     }

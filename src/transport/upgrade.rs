@@ -19,9 +19,9 @@ use tokio::time::timeout;
 use tokio_util::compat::TokioAsyncReadCompatExt as _;
 use tower_service::Service;
 
-use super::links::connect_in_turn;
 use super::links::frames::Stream;
-use super::streams::{Accepted, Streams, boxed};
+use super::links::network::connect_to_one;
+use super::streams::{Accepted, Streams, boxed, split_name};
 
 /// The name of the protocol in the header `Upgrade`.
 const PROTOCOL: &str = "quorate";
@@ -38,12 +38,13 @@ impl Streams {
     pub fn over_http(path: impl Into<String>) -> Self {
         let (path, turns) = (Arc::<str>::from(path.into()), AtomicUsize::new(0));
         Self::opened_by(
-            Arc::new(move |address, network, limit| {
+            Arc::new(move |resolved, network, limit| {
                 let (path, turn) = (Arc::clone(&path), turns.fetch_add(1, Ordering::Relaxed));
                 // The servers replace a leader at once if its port refuses connections, so the kind of that error must stay.
                 let open = async move {
-                    let stream = timeout(limit, connect_in_turn(&*network, &address, turn)).await??;
-                    let upgraded = upgrade(stream, &address, &path).await.map_err(io::Error::other)?;
+                    let (name, addresses) = split_name(&resolved);
+                    let stream = timeout(limit, connect_to_one(&*network, addresses, turn)).await??;
+                    let upgraded = upgrade(stream, name, &path).await.map_err(io::Error::other)?;
                     Ok(boxed(TokioIo::new(upgraded).compat()))
                 };
                 open.boxed()
@@ -122,5 +123,55 @@ impl<Body> Service<Request<Body>> for Streams {
             tokio::spawn(async move { upgrade.await.map(|stream| streams.hand_over(detach(stream))) });
         }
         ready(Ok(response))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use async_trait::async_trait;
+    use futures::StreamExt as _;
+    use futures::channel::mpsc;
+    use tokio::io::{DuplexStream, duplex};
+
+    use super::*;
+    use crate::transport::links::{StreamNetwork, TcpLimits};
+
+    /// A network whose lookups take longer than a connection may.
+    struct SlowNames(mpsc::UnboundedSender<DuplexStream>);
+
+    #[async_trait]
+    impl StreamNetwork for SlowNames {
+        async fn resolve(&self, name: &str) -> io::Result<Vec<String>> {
+            tokio::time::sleep(Duration::from_secs(6)).await;
+            let outdated = (name == "moved:80").then(|| "192.0.2.1:80".to_owned());
+            Ok(outdated.into_iter().chain(["192.0.2.2:80".to_owned()]).collect())
+        }
+
+        async fn connect(&self, resolved: &str) -> io::Result<Box<dyn Stream>> {
+            if resolved != "192.0.2.2:80" {
+                return Err(io::ErrorKind::ConnectionRefused.into());
+            }
+            let (near, far) = duplex(1024);
+            self.0.unbounded_send(far).unwrap();
+            Ok(Box::new(near))
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn slow_name_is_resolved_before_the_connection_and_stays_in_the_request() {
+        let (sender, mut accepted) = mpsc::unbounded();
+        let streams = Streams::over_http("/quorum").with_names(Arc::new(SlowNames(sender)));
+        let streams = streams.for_links(&mut TcpLimits::default());
+        let of_link = streams.resolve("moved:80").await.unwrap();
+        let of_seed = streams.resolve_each("seed:80").await.unwrap();
+        for (name, resolved) in [("moved:80", of_link), ("seed:80", of_seed)] {
+            let unanswered = timeout(Duration::from_secs(2), streams.connect(&resolved[0])).await;
+            assert!(unanswered.is_err(), "{name} was not reached");
+            let mut request = String::new();
+            accepted.next().await.unwrap().read_to_string(&mut request).await.unwrap();
+            assert!(request.contains(&format!("host: {name}\r\n")), "{request}");
+        }
     }
 }

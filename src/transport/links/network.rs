@@ -29,7 +29,7 @@ pub trait StreamNetwork: Send + Sync {
         self.resolve(address).await
     }
 
-    /// Opens a stream to a resolved address.
+    /// Opens a stream to a resolved address. It looks up no name, so the timeout for a connection does not include a lookup.
     async fn connect(&self, resolved: &str) -> io::Result<Box<dyn Stream>>;
 }
 
@@ -44,7 +44,15 @@ pub async fn connect_in_turn(
     name: &str,
     turn: usize,
 ) -> io::Result<Box<dyn Stream>> {
-    let mut addresses = network.resolve(name).await?;
+    connect_to_one(network, network.resolve(name).await?, turn).await
+}
+
+/// Like [`connect_in_turn`], for addresses that are resolved already.
+pub(crate) async fn connect_to_one(
+    network: &dyn StreamNetwork,
+    mut addresses: Vec<String>,
+    turn: usize,
+) -> io::Result<Box<dyn Stream>> {
     addresses.sort_unstable();
     let first = turn.checked_rem(addresses.len()).unwrap_or(0);
     addresses.rotate_left(first);
