@@ -1,5 +1,6 @@
 //! Checks the settings of the builder that concern replicas.
 
+use std::net::Ipv6Addr;
 use std::time::Duration;
 
 use super::autopilot::Settings;
@@ -18,7 +19,7 @@ pub(in crate::server) fn settings_of(builder: &ServerBuilder) -> Result<Settings
     let (Some(address), Some(seeds)) = (&builder.address, &builder.seeds) else {
         return Err(StartError::Settings("set `address` and `seeds`, or else `members`".to_owned()));
     };
-    let address = address.trim();
+    let address = &with_brackets(address.trim());
     let own = HostPort::parse(address).ok_or_else(|| malformed("address", address))?;
     if own.is_wildcard() {
         let problem =
@@ -27,7 +28,7 @@ pub(in crate::server) fn settings_of(builder: &ServerBuilder) -> Result<Settings
     }
     // A list that was split at commas may end with an empty entry.
     let seeds: Vec<_> =
-        seeds.iter().map(|seed| seed.trim().to_owned()).filter(|seed| !seed.is_empty()).collect();
+        seeds.iter().map(|seed| with_brackets(seed.trim())).filter(|seed| !seed.is_empty()).collect();
     if let Some(seed) = seeds.iter().find(|seed| HostPort::parse(seed).is_none()) {
         return Err(malformed("seed", seed));
     }
@@ -63,6 +64,14 @@ pub(in crate::server) fn malformed(what: &str, address: &str) -> StartError {
 
 pub(super) fn checked_voters(voters: usize) -> Result<usize, ReplicaError> {
     if (1..=MAX_VOTERS).contains(&voters) { Ok(voters) } else { Err(ReplicaError::VoterCount(voters)) }
+}
+
+/// Puts brackets around an IPv6 host that has none. A template such as `$(POD_IP):8080` cannot add them for only one family.
+fn with_brackets(address: &str) -> String {
+    match address.rsplit_once(':') {
+        Some((host, port)) if host.parse::<Ipv6Addr>().is_ok() => format!("[{host}]:{port}"),
+        _ => address.to_owned(),
+    }
 }
 
 /// Removes what editors and shells put around a name. An empty one, as from a variable that is not set, counts as none.
