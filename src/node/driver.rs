@@ -78,6 +78,8 @@ pub(super) enum Command {
     #[cfg(feature = "tokio-no-provider")]
     VersionedStatus(oneshot::Sender<(crate::types::Zxid, Status)>),
     #[cfg(feature = "tokio-no-provider")]
+    GiveWay,
+    #[cfg(feature = "tokio-no-provider")]
     OfferMembers(crate::types::Zxid, crate::peer::Ensemble),
     #[cfg(feature = "tokio-no-provider")]
     Reroute(ServerId, String),
@@ -333,6 +335,8 @@ impl Driver {
                 Poll::Ready(Some(Command::VersionedStatus(answer))) => {
                     drop(answer.send((self.peer.versioned_members().0, self.peer.status(now))))
                 }
+                #[cfg(feature = "tokio-no-provider")]
+                Poll::Ready(Some(Command::GiveWay)) => self.peer.give_way(now),
                 #[cfg(feature = "tokio-no-provider")]
                 Poll::Ready(Some(Command::OfferMembers(version, members))) => {
                     self.peer.handle_members(version, members)

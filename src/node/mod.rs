@@ -377,6 +377,12 @@ impl Node {
         receiver
     }
 
+    /// Lets the server try to hand its leadership over.
+    #[cfg(feature = "tokio-no-provider")]
+    pub(crate) fn give_way(&self) {
+        let _stopped = self.command(Command::GiveWay);
+    }
+
     /// Tells the server of a list of members. It uses the list to find a leader, if it has none and only an older list.
     #[cfg(feature = "tokio-no-provider")]
     pub(crate) fn offer_members(&self, version: crate::types::Zxid, members: Ensemble) {

@@ -449,6 +449,13 @@ impl Peer {
         self.core.protocol.acknowledged()
     }
 
+    /// Tries to hand the leadership over, if this server leads.
+    #[allow(dead_code, reason = "replicas are an optional feature")]
+    pub(crate) fn give_way(&mut self, now: Now) {
+        self.core.protocol.choose_successor(now.time);
+        self.handle_timeout(now);
+    }
+
     /// Restores a record that [`acknowledged`](Self::acknowledged) has returned. Call it before the first input. A record
     /// that is invalid or belongs to another ensemble is ignored.
     pub fn restore_acknowledged(&mut self, record: &[u8]) {

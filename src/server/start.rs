@@ -224,6 +224,9 @@ impl Start {
             self.platform.observe(StartingServer { config: &config.peer, list, dir, storage: &mut storage });
         let monitor = monitors::combine(settings.monitors.iter().cloned().chain(observer).collect());
         let host = self.thread.as_ref().and(self.host.clone());
+        if let (Some((replica, _)), Some(host), Some(_)) = (&replica, &host, &settings.streams) {
+            replica.watch_host(host.clone());
+        }
         let attach = async { Node::start_with(config, transport, storage, clock, monitor) };
         let (node, driver) = in_context(host.clone(), attach).await?;
         settings

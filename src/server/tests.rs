@@ -1,5 +1,6 @@
 //! Servers with real files and ports. `tests/simulation/hosts` has the tests of several replicas under faults.
 
+mod hung_host;
 mod own_thread;
 #[cfg(target_os = "linux")]
 mod session_files;
@@ -71,6 +72,46 @@ async fn second_start_on_the_same_streams_leaves_the_first_server_running() {
         Err(StartError::Embed(EmbedError::Transport(TransportError::StreamsInUse)))
     ));
     server.client().unwrap().put("/a", "").await.unwrap();
+}
+
+#[tokio::test]
+async fn ipv6_address_needs_no_brackets() {
+    let dir = Dir::new("ipv6");
+    let server =
+        alone(&dir.0, "2001:db8::7:8080").streams(no_streams()).secret([7; 32]).start().await.unwrap();
+    let members = server.node().members().await.unwrap();
+    assert_eq!(members.address(server.node().server()).unwrap().quorum.to_string(), "[2001:db8::7]:8080");
+}
+
+#[cfg(unix)]
+#[tokio::test]
+async fn deleted_files_are_a_problem_and_a_backup_still_has_the_data() {
+    for prefix in ["control", "log-", ""] {
+        let dir = Dir::new("deleted");
+        let (data, backup) = (dir.0.join("data"), dir.0.join("backup"));
+        let server = alone(&data, &free_address()).start().await.unwrap();
+        server.client().unwrap().put("/a", "precious").await.unwrap();
+        let is_reported = async || {
+            let problems = server.node().problems().await.unwrap();
+            problems.iter().any(|it| matches!(it, crate::peer::EnsembleProblem::FilesDeleted { .. }))
+        };
+        assert!(!is_reported().await);
+        for file in fs::read_dir(&data).unwrap().map(Result::unwrap) {
+            if file.file_name().to_string_lossy().starts_with(prefix) {
+                fs::remove_file(file.path()).unwrap();
+            }
+        }
+        assert_eq!(fs::remove_dir(&data).is_ok(), prefix.is_empty());
+        let report = async {
+            while !is_reported().await {
+                tokio::time::sleep(Duration::from_millis(10)).await;
+            }
+        };
+        tokio::time::timeout(Duration::from_secs(60), report).await.unwrap();
+        server.node().backup().await.unwrap().save(&backup).await.unwrap();
+        assert!(String::from_utf8_lossy(&fs::read(backup).unwrap()).contains("precious"));
+        server.stop().await;
+    }
 }
 
 #[tokio::test]

@@ -73,6 +73,19 @@ impl Protocol {
         self.health.findings = Findings { better, broken_link, successor };
     }
 
+    /// Lets a leader give way before the next comparison, for a fault that its links do not show. A follower must be fit to lead.
+    #[allow(dead_code, reason = "replicas are an optional feature")]
+    pub(crate) fn choose_successor(&mut self, now: Time) {
+        if self.state() != State::Leading || !self.health.gives_way {
+            return;
+        }
+        let fit = self
+            .followers(now)
+            .filter(|(_, it, _)| it.report.may_lead && it.report.state == State::Following);
+        let best = fit.min_by_key(|(_, _, links)| (Reverse(links.len()), self.commit_delay(links)));
+        self.health.findings.successor = best.map(|(voter, ..)| voter);
+    }
+
     pub(in crate::consensus) const fn wants_to_give_way(&self) -> bool {
         self.health.findings.successor.is_some()
     }

@@ -7,12 +7,14 @@
 //! | `driver` | its clock, and the calls between replicas |
 //! | `join` | the outputs before the server starts, which concern the directory |
 //! | `running`, `requests` | those afterwards, which concern the server |
+//! | `hung_host` | notices that the host's HTTP server accepts no calls |
 //! | `settings` | checks the builder's settings |
 //! | `record_file` | the file `replica` |
 
 mod autopilot;
 mod driver;
 mod first_data;
+mod hung_host;
 mod join;
 mod record_file;
 mod requests;
@@ -21,6 +23,7 @@ mod settings;
 
 use std::sync::Arc;
 
+use tokio::runtime::Handle;
 use tokio::sync::watch;
 
 use self::autopilot::Input;
@@ -39,6 +42,11 @@ pub(super) struct Replica {
 }
 
 impl Replica {
+    /// Lets this replica call the others while `host` hangs. Call it on the server's own thread.
+    pub(super) fn watch_host(&self, host: Handle) {
+        tokio::spawn(hung_host::watch(host, Arc::clone(&self.shared)));
+    }
+
     /// Announces the end of this replica. It gets no vote from now on, and hands over the one that it has.
     pub(super) fn announce(&self, departure: Departure) {
         self.shared.feed(Input::Announce(departure));

@@ -27,6 +27,8 @@ pub(crate) enum Input {
     Read(Option<Stored>),
     /// Whether [`Output::WriteRules`] or [`Output::ChangeMembers`] has succeeded.
     Written(bool),
+    /// The host accepts no calls for this replica. This is repeated every few seconds while it lasts.
+    HostHangs,
     /// The host will end this replica soon, but still needs its server.
     Announce(Departure),
     /// The host wants to end this replica now. An earlier announcement decides how.
@@ -61,6 +63,8 @@ pub(crate) enum Output {
     ChangeMembers(List, Zxid),
     /// Drop the read or write in progress, and report no result for it.
     AbandonRequest,
+    /// Try to hand the leadership to another voter.
+    GiveWay,
     /// The replica has become ready.
     Ready,
     /// The conditions that an operator has to end have changed to these.
