@@ -81,7 +81,8 @@ impl Storage for Journal {
             }
             at += len;
         }
-        file.set_len(at as u64).map_err(io)?;
+        // Windows refuses to truncate through a handle that appends.
+        File::options().write(true).open(&self.path).and_then(|file| file.set_len(at as u64)).map_err(io)?;
         // A new file survives a power failure only if its directory was synced too.
         #[cfg(unix)]
         self.path.parent().map_or(Ok(()), |dir| File::open(dir)?.sync_all()).map_err(io)?;

@@ -148,7 +148,9 @@ impl Store {
     /// Carries out the edits and stores the catalog, all or nothing. Each chunk is synced too, so that no write has to wait for a
     /// whole snapshot.
     fn commit(&self, edits: Edits) -> Result<()> {
-        let transaction = self.database.begin_write()?;
+        let mut transaction = self.database.begin_write()?;
+        // With one phase, redb takes a damaged last commit for an unfinished one, and silently returns to the commit before.
+        transaction.set_two_phase_commit(true);
         {
             let (mut log, mut chunks) = (transaction.open_table(LOG)?, transaction.open_table(CHUNKS)?);
             let (first, last) = edits.kept_entries.into_inner();

@@ -8,13 +8,14 @@ use quorate::transport::streams::Streams;
 use tokio_util::compat::TokioAsyncReadCompatExt as _;
 use tokio_util::task::AbortOnDropHandle;
 
+use crate::dial::connect_to_any;
 use crate::tls::ANY_SERVER;
 
 /// Returns streams for the builder's `streams`. Each has a connection of its own. Keep the task while the server runs.
 pub fn over_quic(endpoint: Endpoint) -> (Streams, AbortOnDropHandle<()>) {
     let open = async |endpoint: Endpoint, address: String| {
-        let address = tokio::net::lookup_host(address).await?.next().ok_or(io::ErrorKind::NotFound)?;
-        let connection = endpoint.connect(address, ANY_SERVER).map_err(io::Error::other)?.await?;
+        let addresses = tokio::net::lookup_host(address).await?;
+        let connection = connect_to_any(&endpoint, addresses, ANY_SERVER).await?;
         Ok(join(connection.open_bi().await?))
     };
     let (listener, streams) =

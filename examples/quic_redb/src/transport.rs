@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::{Bytes, BytesMut};
+use futures::TryFutureExt as _;
 use parking_lot::Mutex;
 use quinn::{Endpoint, Incoming};
 use quorate::transport::{FrameQueue, Transport};
@@ -17,6 +18,7 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 use tokio_util::task::AbortOnDropHandle;
 
+use crate::dial::connect_to_any;
 use crate::{Result, tls};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -49,7 +51,12 @@ impl QuicTransport {
         let (from, endpoint, outbox) = (self.server, self.endpoint.clone(), Arc::<FrameQueue>::default());
         let (target, queue) = (address.to_owned(), outbox.clone());
         let sending = self.runtime.spawn(async move {
-            while send_all(&endpoint, (from, to, lane), &target, &queue).await.is_err() {
+            let mut logged = String::new();
+            while let Err(error) = send_all(&endpoint, (from, to, lane), &target, &queue, &mut logged).await {
+                if logged != error.to_string() {
+                    tracing::warn!(%to, target, ?lane, %error, "no connection; trying again");
+                    logged = error.to_string();
+                }
                 // The frames that have waited are outdated.
                 let _ = timeout(RETRY_DELAY, async { while queue.recv().await.is_some() {} }).await;
             }
@@ -81,15 +88,18 @@ impl Transport for QuicTransport {
     }
 }
 
-/// Connects, and sends frames until the connection breaks.
+/// Connects, and sends frames until the connection breaks. A connection clears the error that was `logged` last.
 async fn send_all(
     endpoint: &Endpoint,
     (from, to, lane): (ServerId, ServerId, Lane),
     address: &str,
     outbox: &FrameQueue,
+    logged: &mut String,
 ) -> Result<()> {
-    let address = tokio::net::lookup_host(address).await?.next().ok_or("the name has no address")?;
-    let connection = timeout(CONNECT_TIMEOUT, endpoint.connect(address, &tls::name_of(to))?).await??;
+    let addresses = tokio::net::lookup_host(address).await?;
+    let connection =
+        timeout(CONNECT_TIMEOUT, connect_to_any(endpoint, addresses, &tls::name_of(to))).await??;
+    logged.clear();
     let mut stream = connection.open_uni().await?;
     stream.write_u64(from.number()).await?;
     stream.write_u8((lane == Lane::Urgent).into()).await?;
@@ -104,7 +114,11 @@ async fn send_all(
 async fn accept(endpoint: Endpoint, inbox: Arc<FrameQueue>) {
     let mut receiving = JoinSet::new();
     while let Some(incoming) = endpoint.accept().await {
-        receiving.spawn(receive_all(incoming, inbox.clone()));
+        let from = incoming.remote_address();
+        let received = receive_all(incoming, inbox.clone());
+        receiving.spawn(
+            received.inspect_err(move |error| tracing::info!(%from, %error, "a connection has ended")),
+        );
         while receiving.try_join_next().is_some() {}
     }
 }

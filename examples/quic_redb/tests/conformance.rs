@@ -8,13 +8,14 @@ use futures::future::try_join_all;
 use parking_lot::Mutex;
 use quic_redb::storage::RedbStorage;
 use quic_redb::transport::QuicTransport;
-use quic_redb::{streams, tls};
+use quic_redb::{dial, streams, tls};
 use quinn::Endpoint;
 use quorate::storage::conformance::Harness;
 use quorate::storage::{self, Storage};
 use quorate::transport::conformance::TestNetwork;
 use quorate::transport::{self, Transport};
-use quorate::{Server, ServerId};
+use quorate::types::{LeadershipId, LogEntry, LogOp, WriteBatch};
+use quorate::{Epoch, Server, ServerId, Zxid};
 use redb::{Database, StorageBackend};
 use tempfile::TempDir;
 use tokio::time::timeout;
@@ -48,6 +49,16 @@ impl TestNetwork for Loopback {
 #[tokio::test]
 async fn quic_conforms() {
     transport::conformance::check(&Loopback::new()).await.unwrap();
+}
+
+#[tokio::test]
+async fn server_is_reached_behind_an_address_of_another_family_and_a_silent_one() {
+    let (network, server) = (Loopback::new(), ServerId::new(2));
+    let _running = network.start(server).await;
+    let [right, silent] = [1, 2].map(|index| network.0[index].local_addr().unwrap());
+    let addresses = [(std::net::Ipv6Addr::LOCALHOST, right.port()).into(), silent, right];
+    let connection = dial::connect_to_any(&network.0[0], addresses, &tls::name_of(server)).await.unwrap();
+    assert_eq!(connection.remote_address(), right);
 }
 
 /// A file in memory that knows what is synced.
@@ -118,6 +129,26 @@ async fn redb_conforms() {
     for outcome in storage::conformance::run(&|| Box::new(Disk::default())).await {
         assert_eq!(outcome.result, Ok(()), "{}", outcome.case);
     }
+}
+
+#[tokio::test]
+async fn damage_to_the_last_commit_is_an_error_after_a_power_cut() {
+    let (disk, epoch, payload) = (Disk::default(), Epoch::new(1), "acknowledged to the leader");
+    let storage = disk.open();
+    storage.recover().await.unwrap();
+    let entry =
+        LogEntry { zxid: Zxid::new(epoch, 1), leadership: LeadershipId::new(1), payload: payload.into() };
+    for op in [LogOp::AcceptedEpoch(epoch), LogOp::CurrentEpoch(epoch), LogOp::Append(vec![entry])] {
+        storage.write(WriteBatch { ops: vec![op] }).await.unwrap();
+    }
+    disk.cut_power_while_open();
+    let file = disk.0.into_inner();
+    let offset = file.0.lock().written.windows(payload.len()).position(|bytes| bytes == payload.as_bytes());
+    file.write(offset.unwrap() as u64, b"A").unwrap();
+    let reopen = async || -> quic_redb::Result<_> {
+        Ok(RedbStorage::new(Database::builder().create_with_backend(file)?).recover().await?)
+    };
+    assert!(reopen().await.is_err());
 }
 
 #[tokio::test]
