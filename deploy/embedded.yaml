@@ -59,13 +59,22 @@ spec:
             - {name: POD_IP, valueFrom: {fieldRef: {fieldPath: status.podIP}}}
             - {name: RUST_LOG, value: info}
             - {name: DATA_DIR, value: data/replica}
-            - {name: LISTEN, value: "0.0.0.0:8080"}
+            # This covers IPv4 too. On a kernel without IPv6, write 0.0.0.0.
+            - {name: LISTEN, value: "[::]:8080"}
             # Requests still arrive after SIGTERM, until every proxy has removed the endpoint.
             - {name: DRAIN_SECONDS, value: "5"}
           ports: [{name: app, containerPort: 8080}]
           readinessProbe:
             httpGet: {path: /quorate/health/ready, port: app}
             periodSeconds: 2
+          # Restarts a pod that has hung for a minute. One that only lacks a quorum is live. Allow more time if loading your state takes that long.
+          livenessProbe:
+            httpGet: {path: /quorate/health/live, port: app}
+            periodSeconds: 10
+            timeoutSeconds: 5
+            failureThreshold: 6
+          # All pods have the same state, so a limit on memory would end them together. A limit on CPU time delays heartbeats.
+          resources: {requests: {cpu: 250m, memory: 256Mi}}
           volumeMounts:
             - {name: data, mountPath: /app/data}
             - {name: secret, mountPath: /app/secret, subPath: secret}

@@ -35,6 +35,15 @@ async fn main() -> Result<(), quorate::service::BoxError> {
         connect: |address| Box::pin(async { Ok(Box::new(TcpStream::connect(address).await?) as _) }),
         runner: Arc::new(|name, job| println!("job {name}: {}", job.escape_ascii())),
     };
-    let serve = |routes| drop(tokio::spawn(axum::serve(listener, routes).into_future()));
-    service::run(app, serve, quorate::service::shutdown_signal()?).await
+    let (stop_http, http_stops) = tokio::sync::oneshot::channel::<()>();
+    let mut http = tokio::task::JoinSet::new();
+    let serve = |routes| {
+        let server = axum::serve(listener, routes).with_graceful_shutdown(async { _ = http_stops.await });
+        http.spawn(server.into_future());
+    };
+    let result = service::run(app, serve, quorate::service::shutdown_signal()?).await;
+    // The HTTP server ends last, because it carries the quorum.
+    drop(stop_http);
+    _ = tokio::time::timeout(Duration::from_secs(2), http.join_all()).await;
+    result
 }

@@ -20,6 +20,7 @@ pub async fn run(
     let (streams, admin) = (Streams::over_http("/quorum"), AdminService::new());
     let routes =
         axum::Router::new().route("/jobs/{name}", put(add).with_state((service.clone(), app.clone())));
+    let routes = routes.layer(service.drain_layer());
     serve(routes.route_service("/quorum", streams.clone()).nest_service("/quorate/", admin.clone()));
     let builder = Server::builder(&app.dir).address(&app.address).seeds(&app.seeds).secret(&app.secret);
     let builder = builder.streams(streams).monitor(admin.monitor());

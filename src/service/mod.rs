@@ -17,6 +17,8 @@
 //! ```
 
 mod error;
+#[cfg(feature = "http-no-provider")]
+mod layer;
 mod session;
 mod shutdown;
 mod work;
@@ -42,6 +44,8 @@ use crate::server::{Departure, Server, ServerBuilder, StartError};
 use crate::transport::links::check_runtime;
 
 pub use self::error::{BoxError, ServiceError, Unavailable};
+#[cfg(feature = "http-no-provider")]
+pub use self::layer::{DrainBody, DrainLayer, DrainService};
 pub use self::session::SessionScope;
 pub use self::shutdown::shutdown_signal;
 
@@ -54,8 +58,19 @@ pub struct ServiceHandle<T>(Arc<RwLock<State<T>>>);
 struct State<T> {
     node: Option<NodeConnector>,
     session: Option<Session<T>>,
-    is_stopping: bool,
+    phase: Phase,
+    /// Each open HTTP request that the drain waits for has a clone.
+    requests: Arc<()>,
     drain: Drain,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Phase {
+    Serving,
+    /// The shutdown has begun, and new requests are still served.
+    Stopping,
+    /// The drain waits only for the requests that are open.
+    Refusing,
 }
 
 /// What the handlers get. A handler runs for as long as it has a reference to `objects` or to `clients`.
@@ -63,7 +78,6 @@ struct Session<T> {
     client: Client,
     objects: Arc<T>,
     clients: Arc<()>,
-    admits_requests: bool,
 }
 
 /// Why a session has ended without an error.
@@ -83,7 +97,8 @@ impl<T> ServiceHandle<T> {
         Self(Arc::new(RwLock::new(State {
             node: None,
             session: None,
-            is_stopping: false,
+            phase: Phase::Serving,
+            requests: Arc::default(),
             drain: Drain::DEFAULT,
         })))
     }
@@ -93,6 +108,8 @@ impl<T> ServiceHandle<T> {
     /// After its readiness has ended, it keeps serving for `pause`. Choose the time that your load balancer needs to notice; by
     /// default there is no pause. Then it waits up to `limit` for the handlers that still run. In the second half of that time, it
     /// admits no new ones. By default the limit is five seconds, or only the second half if a shard has waited in vain for its requests.
+    ///
+    /// An HTTP service also needs `drain_layer`, for uploads and for callers that keep their connections.
     #[must_use]
     pub fn with_drain(self, pause: Duration, limit: Duration) -> Self {
         self.0.write().drain = Drain { pause, limit: Some(limit) };
@@ -128,13 +145,13 @@ impl<T> ServiceHandle<T> {
     }
 
     fn session<Part>(&self, part: impl FnOnce(&Session<T>) -> Part) -> Result<Part, Unavailable> {
-        self.0
-            .read()
-            .session
-            .as_ref()
-            .filter(|session| session.admits_requests && session.client.has_lease())
-            .map(part)
-            .ok_or(Unavailable)
+        let state = self.0.read();
+        // The handler of an upload asks for the session long after its request was admitted.
+        let admits = state.phase != Phase::Refusing || state.has_open_requests();
+        match &state.session {
+            Some(session) if admits && session.client.has_lease() => Ok(part(session)),
+            _ => Err(Unavailable),
+        }
     }
 }
 
@@ -160,7 +177,7 @@ impl<T: Send + Sync + 'static> ServiceHandle<T> {
         set_up: impl FnMut(SessionScope) -> F,
     ) -> Result<(), ServiceError> {
         let (stopping, state) = (CancellationToken::new(), Arc::downgrade(&self.0));
-        self.0.write().is_stopping = false;
+        self.0.write().phase = Phase::Serving;
         builder.readiness =
             Some(Arc::new(move || state.upgrade().map_or(Some(STOPS), |it| Self(it).why_unready())));
         let life = async {
@@ -178,7 +195,7 @@ impl<T: Send + Sync + 'static> ServiceHandle<T> {
         };
         let signal = async {
             shutdown.await;
-            self.0.write().is_stopping = true;
+            self.0.write().phase = Phase::Stopping;
             stopping.cancel();
             pending().await
         };
@@ -227,12 +244,8 @@ impl<T: Send + Sync + 'static> ServiceHandle<T> {
         let serving = async {
             let objects = Arc::new(setting_up.await?);
             client.connected().await?;
-            self.0.write().session = Some(Session {
-                client: client.clone(),
-                objects,
-                clients: Arc::default(),
-                admits_requests: true,
-            });
+            self.0.write().session =
+                Some(Session { client: client.clone(), objects, clients: Arc::default() });
             is_set_up.cancel();
             let mut states = client.states();
             loop {
@@ -255,21 +268,35 @@ impl<T: Send + Sync + 'static> ServiceHandle<T> {
         Ok(End::Shutdown)
     }
 
-    /// Makes the service unavailable, unless a handler runs. Returns whether it is.
+    /// Makes the service unavailable, unless a request is open or a handler runs. Returns whether it is.
     fn withdraw_if_idle(&self, admits_requests: bool) -> bool {
         let is_idle =
             |it: &mut Session<T>| Arc::strong_count(&it.objects) == 1 && Arc::strong_count(&it.clients) == 1;
-        self.0.write().session.iter_mut().for_each(|it| it.admits_requests = admits_requests);
+        let mut state = self.0.write();
+        if !admits_requests {
+            state.phase = Phase::Refusing;
+        }
+        if state.has_open_requests() {
+            return false;
+        }
+        let _ended = state.session.take_if(is_idle);
+        let is_withdrawn = state.session.is_none();
         // The host's destructors must run outside the lock.
-        let _ended = self.0.write().session.take_if(is_idle);
-        self.0.read().session.is_none()
+        drop(state);
+        is_withdrawn
     }
 
     fn why_unready(&self) -> Option<&'static str> {
-        let is_stopping = self.0.read().is_stopping;
+        let is_stopping = self.0.read().phase != Phase::Serving;
         is_stopping
             .then_some(STOPS)
             .or_else(|| self.session(|_| ()).is_err().then_some("the service has no session"))
+    }
+}
+
+impl<T> State<T> {
+    fn has_open_requests(&self) -> bool {
+        Arc::strong_count(&self.requests) > 1
     }
 }
 

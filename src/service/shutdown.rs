@@ -56,7 +56,7 @@ impl Drain {
                 tracing::warn!(
                     ?limit,
                     "the service stops although handlers still run; keep no result of `current` or `client`, or raise the limit \
-                     of `with_drain`"
+                     of `with_drain`. Keep endless responses outside of `drain_layer`"
                 );
             }
             tasks.abort().await;

@@ -3,7 +3,8 @@
 
     tests/interop/kubernetes_service.py target/debug/examples/scheduler
 
-Jobs go to the ready endpoints during a rollout and scaling. No request may fail, and none is retried. Needs root, etcd, kube-apiserver,
+Jobs are sent during a rollout and scaling. Their connections are pooled, so only a new one goes to an endpoint that is ready now.
+No request may fail, and none is retried. Needs root, etcd, kube-apiserver,
 kube-controller-manager, openssl, iproute2, kazoo and PyYAML. Everything runs in a network of its own. Without namespaces, exits with 77.
 """
 
@@ -17,13 +18,13 @@ import threading
 import time
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing, contextmanager
-from http.client import HTTPConnection, HTTPException
+from contextlib import contextmanager
 from pathlib import Path
 
 import chart
 import yaml  # type: ignore[import-untyped]
 from chart import DEPLOY, Pod, sh, until
+from connection_pool import ConnectionPool
 from kubernetes_chart import CORE, Kubelet, api, start_control_plane
 
 MANIFEST = DEPLOY / "embedded.yaml"
@@ -94,18 +95,6 @@ class Cluster(Kubelet):
         until(f"{count} pods get requests", lambda: self.is_settled(count))
 
 
-def put(endpoints, job):
-    """Returns the status, or the reason why there is none."""
-    if not endpoints:
-        return "no endpoint"
-    try:
-        with closing(HTTPConnection(*random.choice(endpoints), timeout=10)) as connection:
-            connection.request("PUT", f"/jobs/{job}", b"content")
-            return connection.getresponse().status
-    except (OSError, HTTPException) as error:
-        return repr(error)
-
-
 def logged(pattern):
     return [match for log in sorted(Path().glob("log-*")) for match in re.findall(pattern, log.read_text(), re.MULTILINE)]
 
@@ -114,23 +103,27 @@ def logged(pattern):
 def under_load(cluster, what):
     """Sends jobs at a fixed rate during the block and a little longer. Checks that each job is accepted, and runs."""
     answers, is_done, began = {}, threading.Event(), time.monotonic()
+    connections = ConnectionPool(lambda: "{}:{}".format(*random.choice(cluster.endpoints)))
 
     def send():
         while not is_done.wait(max(0, began + len(answers) / REQUESTS_PER_SECOND - time.monotonic())):
             job = secrets.token_hex(8)
-            answers[job] = pool.submit(put, cluster.endpoints, job)
+            answers[job] = pool.submit(connections.put, f"/jobs/{job}", b"content")
 
     with ThreadPoolExecutor(200) as pool:
         sender = pool.submit(send)
         try:
+            # A burst opens connections to all pods.
+            for job in [secrets.token_hex(8) for _ in range(REQUESTS_PER_SECOND)]:
+                answers[job] = pool.submit(connections.put, f"/jobs/{job}", b"content")
             yield
             before = len(answers)
             until("further jobs are sent", lambda: len(answers) > before + REQUESTS_PER_SECOND)
         finally:
             is_done.set()
             sender.result()
-    statuses = Counter(answer.result() for answer in answers.values())
-    print(f"{what}: {dict(statuses)} in {time.monotonic() - began:.0f} s", flush=True)
+    statuses = Counter(answer.result()[0] for answer in answers.values())
+    print(f"{what}: {dict(statuses)} on {connections.opened} connections in {time.monotonic() - began:.0f} s", flush=True)
     assert set(statuses) == {202}, f"{what}: requests have failed"
     until("all jobs have run", lambda: set(answers) <= set(logged(r"^job (\w+):")))
 
@@ -152,6 +145,7 @@ def run():
     apply_manifest()
     until("the pods have bootstrapped", lambda: cluster.is_settled(3))
     until("the budget allows one eviction", lambda: api(BUDGET)["status"]["disruptionsAllowed"] == 1)
+    assert all(pod.passes("livenessProbe") for pod in cluster.started)
     with under_load(cluster, "rollout"):
         cluster.change(3, template={"metadata": {"annotations": {"restarted": "once"}}})
     assert len(cluster.started) == 6

@@ -4,6 +4,7 @@ mod chroots;
 mod deployments;
 mod expiry;
 mod fleets;
+mod http_drain;
 mod interrupted_restore;
 mod machines;
 mod mistakes;
