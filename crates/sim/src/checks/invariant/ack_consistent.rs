@@ -25,6 +25,9 @@ struct Sent {
     entries: VecDeque<LogEntry>,
     /// The epoch that NEWLEADER announced, and the zxid of the last entry that was sent before NEWLEADER.
     announced: Option<(Epoch, Zxid)>,
+    /// The synchronisation before it on the same link, until the learner acknowledges something of this one. A leader that has
+    /// purged its log continues with a snapshot, while the learner still writes the entries that it got.
+    replaced: Option<Box<Self>>,
 }
 
 impl Invariant for AckConsistent {
@@ -45,7 +48,8 @@ impl Invariant for AckConsistent {
         let (link, link_ends) = (message.link, (server, *to));
         match &message.body {
             Body::Sync(SyncMode::Diff(from) | SyncMode::Truncate(from) | SyncMode::Snapshot(from)) => {
-                let sent = Sent { link, acked: *from, entries: VecDeque::new(), announced: None };
+                let replaced = self.links.remove(&link_ends).filter(|sent| sent.link == link).map(Box::new);
+                let sent = Sent { link, acked: *from, entries: VecDeque::new(), announced: None, replaced };
                 self.links.insert(link_ends, sent);
             }
             Body::Propose { entries, .. } | Body::Inform { entries } => {
@@ -85,6 +89,12 @@ impl Invariant for AckConsistent {
 impl Sent {
     /// Checks an acknowledgement of everything up to `upto` against the learner's durable history.
     fn check(&mut self, upto: Zxid, durable: &History) -> Result<(), String> {
+        if upto < self.acked
+            && let Some(replaced) = &mut self.replaced
+        {
+            return replaced.check(upto, durable);
+        }
+        self.replaced = None;
         if !durable.covers(self.acked) {
             return Err(format!("acknowledges {upto}, but lacks the earlier {}", self.acked));
         }
