@@ -96,9 +96,6 @@ pub(super) trait Instance: Any + Send + Sync {
     /// Returns the hashes of the fields. `bytes` is the encoded state, if it has that form.
     fn hash_fields(&self, bytes: Option<&[u8]>) -> Option<FieldHashes>;
 
-    /// Like `hash_fields`, without the test that tells lists from sets.
-    fn hash_fields_untested(&self) -> Option<FieldHashes>;
-
     /// Returns whether the state is cheap to encode. Call it only if `hashes` succeeds.
     fn is_small(&self) -> bool;
 
@@ -217,10 +214,6 @@ impl<M: Machine> Instance for M {
 
     fn hash_fields(&self, bytes: Option<&[u8]>) -> Option<FieldHashes> {
         guarded(|| encoding::hash_fields(self, bytes)).ok()?
-    }
-
-    fn hash_fields_untested(&self) -> Option<FieldHashes> {
-        guarded(|| encoding::hash_fields_untested(self)).ok()?
     }
 
     fn is_small(&self) -> bool {

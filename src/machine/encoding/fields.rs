@@ -36,7 +36,7 @@ pub(super) struct Field {
     occurrences: u64,
     /// The hash of its values, without those of the fields within it.
     values: u64,
-    /// The hash of the order of its items, or 0 once [`FieldHashes::keep_lists`] has not found it to be a list.
+    /// The hash of the order of its items, or 0 if it is not known to be a list.
     order: u64,
     /// The binary logarithm of the number of possible orders, rounded down.
     #[serde(skip)]
@@ -95,12 +95,16 @@ impl FieldHashes {
         self.shared(other).any(|(own, its)| own.occurrences == its.occurrences && own.values != its.values)
     }
 
-    /// Returns whether the states have the same content, but a list in another order. Unless one of them has passed
-    /// [`keep_lists`](Self::keep_lists), that may also be a set.
+    /// Returns whether the states have the same content, but a list in another order.
     pub(crate) fn differs_in_order(&self, other: &Self) -> bool {
         let differs =
             |(own, its): (&Field, &Field)| own.order != 0 && its.order != 0 && own.order != its.order;
         self.content == other.content && self.shared(other).any(differs)
+    }
+
+    /// Returns whether the order of any list is known.
+    pub(crate) fn has_orders(&self) -> bool {
+        self.fields.values().any(|field| field.order != 0)
     }
 
     /// Returns hashes for tests.

@@ -117,12 +117,6 @@ pub(super) fn hash_fields<T: Serialize + DeserializeOwned>(
     Some(hashes)
 }
 
-/// Returns the hashes of a state's fields without decoding it. So they have the order of each sequence that *may* be a list.
-/// Needs a [large stack](on_large_stack).
-pub(super) fn hash_fields_untested(state: &impl Serialize) -> Option<FieldHashes> {
-    survey::hash_fields(state)
-}
-
 /// Returns whether a state has a plain form of at most [`SMALL`] bytes. The state must have passed [`inspect`].
 pub(super) fn is_small(state: &impl Serialize) -> bool {
     rmp_serde::encode::write_named(&mut LimitedSink { left: SMALL }, state).is_ok()

@@ -75,7 +75,7 @@ enum OwnSummary {
     Hashing(Summary),
     Known {
         summary: Summary,
-        /// Whether the states were decoded again. Only then does another order prove anything, because a set may have any.
+        /// Whether the states were decoded again. Only then does the summary have the order of their lists.
         knows_lists: bool,
     },
 }

@@ -71,6 +71,10 @@ impl Summary {
         self.machines().iter().any(|machine| machine.fields.is_some())
     }
 
+    pub(in crate::peer) fn has_orders(&self) -> bool {
+        self.machines().iter().any(|machine| machine.fields.as_ref().is_some_and(FieldHashes::has_orders))
+    }
+
     /// Returns a summary for tests.
     #[cfg(test)]
     pub(in crate::peer) fn example() -> Self {

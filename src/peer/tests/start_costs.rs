@@ -169,13 +169,19 @@ fn observer_with_a_filling_disk_saves_although_another_starts() {
 }
 
 #[test]
-fn hashes_show_a_starter_its_other_order_and_do_not_clear_that_problem() {
+fn snapshot_shows_another_order_and_hashes_do_not_clear_that_problem() {
     let mut cluster = fleet(with::<Appends>, 20);
-    for (server, program) in [(1, with::<Prepends> as Program), (4, with::<Appends>)] {
-        roll(&mut cluster, server, program);
-        assert_eq!(problems(&cluster), [EnsembleProblem::OrderDiffers { names: vec!["sum".to_owned()] }]);
-        assert_eq!(cluster.peer(sid(1)).problems(cluster.clock()), problems(&cluster));
+    roll(&mut cluster, 1, every::<Prepends, 40>);
+    for server in [2, 3] {
+        roll(&mut cluster, server, every::<Appends, 40>);
     }
+    for _ in 0..50 {
+        if problems(&cluster).is_empty() {
+            add(&mut cluster, 1);
+        }
+    }
+    roll(&mut cluster, 4, with::<Appends>);
+    assert_eq!(problems(&cluster), [EnsembleProblem::OrderDiffers { names: vec!["sum".to_owned()] }]);
 }
 
 #[test]
