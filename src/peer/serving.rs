@@ -73,6 +73,10 @@ impl Peer {
         }
         self.continue_start_check();
         self.request_start_check();
+        // A new leader knows of no disagreement, and would leave this observer out when the deciding voter returns.
+        if self.replica.lacks_verdict() && !self.core.protocol.zab.is_voter() {
+            self.request_comparison();
+        }
     }
 
     /// Disconnects all clients, because answers cannot be guaranteed without a leader.

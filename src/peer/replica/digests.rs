@@ -55,6 +55,8 @@ pub(super) struct Checkpoints {
     suspect: Option<(Zxid, bool)>,
     /// The machines that had a list in another order at the last full comparison.
     other_orders: Vec<String>,
+    /// Whether the last full comparison has ended without a result.
+    is_undecided: bool,
 }
 
 #[derive(Debug)]
@@ -123,12 +125,18 @@ impl Checkpoints {
 }
 
 impl Replica {
+    /// Returns whether this server's last full comparison has ended without a result.
+    pub(in crate::peer) const fn lacks_verdict(&self) -> bool {
+        self.checkpoints.is_undecided
+    }
+
     /// Handles the leader's request for the digest of the state at `zxid`. Returns whether to call
     /// [`reach_checkpoint`](Self::reach_checkpoint).
     pub(in crate::peer) fn open_checkpoint(&mut self, core: &Core, zxid: Zxid, is_full: bool) -> bool {
         let open = &mut self.checkpoints.open;
         if !is_full && open.iter().any(|open| open.is_full && open.is_answered() && open.quorum.is_none()) {
             self.start_check.iter_mut().for_each(StartCheck::handle_disagreement);
+            self.checkpoints.is_undecided = true;
         }
         // A new request means that the leader has abandoned earlier comparisons that have no result yet.
         open.retain(|open| open.quorum.is_some());
@@ -209,6 +217,9 @@ impl Replica {
             quorum: Some(quorum),
         }) = self.checkpoints.take_complete()
         {
+            if is_full {
+                self.checkpoints.is_undecided = false;
+            }
             let Checkpoints { verified, other_replies, suspect, other_orders, .. } = &mut self.checkpoints;
             if is_full && let Some(check) = &mut self.start_check {
                 check.handle_result(zxid, own.is_confirmed_by(&quorum))?;

@@ -114,15 +114,24 @@ fn hashes_of_the_voters_halt_an_observer_that_starts_with_another_state() {
 
 #[test]
 fn observer_that_got_no_result_is_asked_again_when_a_voter_returns() {
-    let mut cluster = fleet(with::<Large>, 3);
-    cluster.stop(sid(2));
-    roll(&mut cluster, 1, with::<Careless>);
-    roll(&mut cluster, 4, with::<Careless>);
-    cluster.may_halt = Some(sid(4));
-    cluster.may_all_halt = true;
-    cluster.start(sid(2));
-    cluster.run_for(Duration::from_secs(3));
-    assert!(matches!(cluster.halted, Some(Halt::Machine(MachineError::Diverged { .. }))));
+    for has_election in [false, true] {
+        let mut cluster = fleet(with::<Large>, 3);
+        cluster.stop(sid(2));
+        roll(&mut cluster, 1, with::<Careless>);
+        roll(&mut cluster, 4, with::<Careless>);
+        if has_election {
+            cluster.isolate(sid(1));
+            cluster.run_for(Duration::from_secs(3));
+            cluster.heal();
+            cluster.await_serving();
+            cluster.run_for(Duration::from_secs(1));
+        }
+        cluster.may_halt = Some(sid(4));
+        cluster.may_all_halt = true;
+        cluster.start(sid(2));
+        cluster.run_for(Duration::from_secs(3));
+        assert!(matches!(cluster.halted, Some(Halt::Machine(MachineError::Diverged { .. }))));
+    }
 }
 
 #[test]
