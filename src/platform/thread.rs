@@ -50,7 +50,7 @@ impl QuorumThread {
     ///
     /// Returns an error if the operating system provides no thread.
     pub fn start() -> io::Result<Self> {
-        Self::with_stack(STACK_LEN).or_else(|error| {
+        Self::with_stack(STACK_LEN).or_else(|_| Self::with_stack(STACK_LEN / 2)).or_else(|error| {
             let thread = Self::with_stack(SMALL_STACK_LEN)?;
             tracing::info!(%error, "the system refuses a large stack, so the server's thread gets {} MiB", SMALL_STACK_LEN >> 20);
             Ok(thread)
