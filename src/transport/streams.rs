@@ -160,6 +160,11 @@ fn join_name(name: &str, found: &[String]) -> io::Result<String> {
     }
 }
 
+/// Returns a resolved address without what [`join_name`] has added.
+pub(crate) fn name_of(resolved: &str) -> &str {
+    resolved.split_once(" (").map_or(resolved, |(name, _)| name)
+}
+
 /// Reverses [`join_name`].
 #[cfg(feature = "http-no-provider")]
 pub(super) fn split_name(resolved: &str) -> (&str, Vec<String>) {
