@@ -79,9 +79,9 @@ impl Protocol {
         if self.state() != State::Leading || !self.health.gives_way {
             return;
         }
-        let fit = self
-            .followers(now)
-            .filter(|(_, it, _)| it.report.may_lead && it.report.state == State::Following);
+        let fit = self.followers(now).filter(|(_, it, links)| {
+            it.report.may_lead && it.report.state == State::Following && self.could_replace(links)
+        });
         let best = fit.min_by_key(|(_, _, links)| (Reverse(links.len()), self.commit_delay(links)));
         self.health.findings.successor = best.map(|(voter, ..)| voter);
     }

@@ -24,10 +24,15 @@ pub(super) async fn watch(host: Handle, autopilot: Arc<Shared>) {
     loop {
         sleep(INTERVAL).await;
         let mut probe = host.spawn(async {});
-        let mut limit = HANG;
-        while timeout(limit, &mut probe).await.is_err() {
+        if timeout(HANG, &mut probe).await.is_ok() {
+            continue;
+        }
+        tracing::warn!(
+            "the runtime that started this server has run no task for {HANG:?}; look for a blocking call"
+        );
+        while !probe.is_finished() {
             autopilot.feed(Input::HostHangs);
-            limit = INTERVAL;
+            sleep(INTERVAL).await;
         }
     }
 }
