@@ -18,7 +18,7 @@ impl<T: Send + Sync + 'static> ServiceHandle<T> {
     /// Returns a `tower` layer for your HTTP routes, so that a shutdown fails none of their requests. Requires the feature `http`.
     ///
     /// * The [drain](Self::with_drain) waits for each request, from its head to the end of its response. So it also covers uploads,
-    ///   and handlers that do not use this handle.
+    ///   and handlers that do not use this handle. While such a request is open, the handle admits new ones too.
     /// * While the service stops or has no session, responses of HTTP/1 have `Connection: close`. A caller with a pool then opens
     ///   a new connection, which the load balancer gives to another replica.
     ///
