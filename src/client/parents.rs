@@ -74,8 +74,11 @@ impl Client {
                 }
                 Either::Left((alone, _)) => alone,
                 Either::Right((Ok(parents), alone)) if !parents.is_empty() => {
-                    let (alone, with_parents) = join(alone, create(parents)).await;
-                    alone.or(with_parents)
+                    match join(alone, create(parents)).await {
+                        // The first write may have taken the leader's last capacity, and would do so at every attempt.
+                        (alone, Err(error)) if error.is(ErrorCode::Throttled) => alone,
+                        (alone, with_parents) => alone.or(with_parents),
+                    }
                 }
                 Either::Right((_, alone)) => alone.await,
             },

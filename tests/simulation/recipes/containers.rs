@@ -25,6 +25,16 @@ fn first_lock_takes_one_round_trip_and_later_ones_one_write() {
 }
 
 #[test]
+fn first_lock_needs_room_for_only_one_write() {
+    let mut config = distant();
+    config.limits.answers_len = 1;
+    check_with(FEW_SEEDS, &config, async |world: World| {
+        let lock = Lock::new(&client_of(&world, &world.leader().await).await, "/a/b").unwrap();
+        lock.acquire().await.unwrap().release().await.unwrap();
+    });
+}
+
+#[test]
 fn cancelled_attempts_leave_no_parents() {
     let config = WorldConfig { timing: short_lived_containers().timing, ..distant() };
     check_with(FEW_SEEDS, &config, async |world: World| {
