@@ -115,6 +115,7 @@ const INVARIANTS = {
   ConditionsHold: 'A write must be refused if one of its conditions fails, and not for a condition that holds.',
   KnownImageHasNoVote: 'A leader must not count a server that it knows to run from an older image.',
   ShardsSettle: 'In a healed ensemble, the members must get equal parts of the shards, and a router must follow.',
+  LeaseIsKept: 'No replica may take over a session on which another process has a lease.',
   OneEnsemble: 'Only one ensemble may acknowledge writes. Another one may take over only after a restore or a recovery.',
   TokensGrow: 'A fencing token must be larger than all that were given before it was requested.',
   OneHolder: 'Only one client at a time may act as the holder of a lock, a leadership, a shard or an item of a queue. Only readers and holders of permits share.',
