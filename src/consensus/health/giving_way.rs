@@ -80,7 +80,9 @@ impl Protocol {
             return;
         }
         let fit = self.followers(now).filter(|(_, it, links)| {
-            it.report.may_lead && it.report.state == State::Following && self.could_replace(links)
+            it.report.may_lead
+                && it.report.state == State::Following
+                && self.zab.quorum().is_reached(|voter| links.contains_key(&voter))
         });
         let best = fit.min_by_key(|(_, _, links)| (Reverse(links.len()), self.commit_delay(links)));
         self.health.findings.successor = best.map(|(voter, ..)| voter);
