@@ -50,11 +50,13 @@ impl QuorumThread {
     ///
     /// Returns an error if the operating system provides no thread.
     pub fn start() -> io::Result<Self> {
-        Self::with_stack(STACK_LEN).or_else(|_| Self::with_stack(STACK_LEN / 2)).or_else(|error| {
-            let thread = Self::with_stack(SMALL_STACK_LEN)?;
-            tracing::info!(%error, "the system refuses a large stack, so the server's thread gets {} MiB", SMALL_STACK_LEN >> 20);
-            Ok(thread)
-        })
+        let smaller = |len: usize, error: io::Error| {
+            tracing::info!(%error, "the system refuses a larger stack, so the server's thread tries {} MiB", len >> 20);
+            Self::with_stack(len)
+        };
+        Self::with_stack(STACK_LEN)
+            .or_else(|error| smaller(STACK_LEN / 2, error))
+            .or_else(|error| smaller(SMALL_STACK_LEN, error))
     }
 
     fn with_stack(len: usize) -> io::Result<Self> {
