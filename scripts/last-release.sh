@@ -12,7 +12,7 @@ source scripts/releases.sh
 
 # Each test has its reason in a comment above it.
 excused=(
-    # Demands that the release's manual lists every metric, and `not_serving` is new.
+    # Demands that the release's manual lists every metric, but `not_serving` and `lost_log_lines` are new.
     reference::every_metric_is_listed_with_its_type_and_meaning
     # Demands that `sticky` moves on to the next id, which drove all clients to one instance. The docs promise only another one.
     groups::registry_shares_its_instances_with_curator_and_chooses_between_them

@@ -100,7 +100,8 @@ impl Server {
     ///
     /// No write is repeated in a new session. A call that is under way at the expiry fails with
     /// [`SessionExpired`](ClientError::SessionExpired), and may have been executed. Locks, watches, ephemeral nodes and
-    /// credentials end with their session, so use [`coordinate`](Self::coordinate) for those.
+    /// credentials end with their session, so use [`coordinate`](Self::coordinate) for those. Do not give this client to a
+    /// [`Registration`](crate::recipes::Registration), which closes its session.
     ///
     /// # Errors
     ///

@@ -2,7 +2,7 @@ use std::cmp::Reverse;
 
 use twox_hash::XxHash3_64;
 
-/// The default [strategy](super::Shards::strategy) for shards. The members' counts differ by at most one, and no assignment
+/// A [strategy](super::Shards::strategy) for shards. The members' counts differ by at most one, and no assignment
 /// with that property moves fewer shards.
 #[must_use]
 pub fn balance(members: &[String], owners: &[Option<usize>]) -> Vec<usize> {
