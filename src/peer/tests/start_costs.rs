@@ -178,6 +178,19 @@ fn observer_with_a_filling_disk_saves_although_another_starts() {
 }
 
 #[test]
+fn voter_with_a_small_disk_skips_no_chance_to_save() {
+    let mut cluster = fleet(with::<Small>, 60);
+    let now = cluster.clock();
+    for (server, free) in [(1, 20_000), (2, 20_000_000)] {
+        cluster.peer_mut(sid(server)).handle_free_space(now, Some(free));
+    }
+    cluster.run_for(Duration::from_secs(1));
+    assert_eq!(saved(&cluster), [0; 5]);
+    roll(&mut cluster, 4, with::<Small>);
+    assert_eq!(saved(&cluster), [1, 0, 0, 1, 0]);
+}
+
+#[test]
 fn snapshot_shows_another_order_and_hashes_do_not_clear_that_problem() {
     let mut cluster = fleet(with::<Appends>, 20);
     roll(&mut cluster, 1, every::<Prepends, 40>);
