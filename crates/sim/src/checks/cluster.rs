@@ -92,6 +92,8 @@ pub(crate) struct ServerView {
     pub(crate) is_suspect: bool,
     /// For each ensemble: the most that the disk had of it when it was damaged, unless that ensemble has synced the server since.
     before_damage: BTreeMap<EnsembleId, Extent>,
+    /// For each ensemble: the latest epoch that the disk had when it was damaged. A leader from an older image does not restore it.
+    pub(crate) epoch_at_damage: BTreeMap<EnsembleId, Epoch>,
     unmounted: Option<Box<Unmounted>>,
     /// The values of `durable` and `pending` when the last image was saved.
     image: Option<Box<(History, Option<WriteBatch>)>>,
@@ -122,6 +124,8 @@ impl ServerView {
             let extent = self.extent();
             let most = self.before_damage.entry(ensemble).or_insert(extent);
             *most = extent.max(*most);
+            let epoch = self.epoch_at_damage.entry(ensemble).or_default();
+            *epoch = self.durable.current.max(*epoch);
         }
     }
 

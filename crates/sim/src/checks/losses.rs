@@ -170,9 +170,22 @@ impl<'a> Disks<'a> {
             // The operator has given up whatever the servers had before.
             Data::Copy(_) => true,
             Data::Ensemble(id) => {
-                !view.is_suspect && !view.has_lost_data_of(id) && !self.has_lost_promise(server, data)
+                !view.is_suspect
+                    && !view.has_lost_data_of(id)
+                    && !self.has_lost_promise(server, data)
+                    && !self.has_left_history(view, id)
             }
         })
+    }
+
+    /// Returns whether a server has fallen back to an earlier epoch, while another one still has the history that it has left.
+    fn has_left_history(&self, view: &ServerView, id: EnsembleId) -> bool {
+        let Some(&left) = view.epoch_at_damage.get(&id) else { return false };
+        view.durable.current < left
+            && self
+                .0
+                .values()
+                .any(|(data, other)| *data == Data::Ensemble(id) && other.durable.current >= left)
     }
 
     /// Returns whether a server was emptied after the ensemble had counted its promise. Its own disk may not have named the
