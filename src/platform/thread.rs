@@ -19,7 +19,7 @@ use tracing::{Dispatch, dispatcher};
 /// the pages that are used take memory.
 const STACK_LEN: usize = if usize::BITS < 64 { 16 << 20 } else { 128 << 20 };
 
-/// The size of the stack if the process has a limit on its memory that is too low for that. It is that of a main thread.
+/// The size of the stack if a limit on memory rules out even half of `STACK_LEN`. A main thread has this size.
 const SMALL_STACK_LEN: usize = 8 << 20;
 
 /// How long the end of the host's runtime waits for this one.
