@@ -93,14 +93,15 @@ async fn only_valid_changes_by_the_servers_user_are_accepted() {
 
     servers[3].run();
     servers[3].until_get("/health/ready", 200, "ready\n").await;
-    for (server, differs) in [(&servers[3], 1), (&servers[0], 0)] {
-        let (_, metrics) = server.get("/metrics").await;
-        assert!(metrics.contains(&format!("\nconfigured_members_differ {differs}\n")), "{metrics}");
-    }
+    // A guest can serve before a new ensemble has stored its first list.
     wait_until("server 4 warns", || async {
         servers[3].log().contains("differs from the members").then_some(())
     })
     .await;
+    for (server, differs) in [(&servers[3], 1), (&servers[0], 0)] {
+        let (_, metrics) = server.get("/metrics").await;
+        assert!(metrics.contains(&format!("\nconfigured_members_differ {differs}\n")), "{metrics}");
+    }
     let mistyped = new.replace("server.4", "server.2");
     let (code, text) = run(&[Path::new("join"), &servers[0].file, Path::new(&mistyped)]).await;
     assert!(code == Some(1) && text.contains("is not server 2 of this ensemble"), "{text}");
