@@ -80,8 +80,8 @@ pub(super) struct LearnerLink {
     pub(super) sent_commit: Zxid,
     /// The last heartbeat round that the learner answered.
     pub(super) round: u64,
-    /// Whether the learner gets only one batch until it acknowledges one, because its last synchronisation broke off.
-    pub(super) starts_slowly: bool,
+    /// How many bytes may be in flight, within the link's limit. It grows with each acknowledged byte, as in TCP's slow start.
+    pub(super) window: usize,
     /// Batches in flight: the last entry and the size in bytes.
     in_flight: VecDeque<(Zxid, usize)>,
     in_flight_bytes: usize,
@@ -177,7 +177,7 @@ impl LearnerLink {
             knows_acknowledged: false,
             sent_commit: Zxid::ZERO,
             round: 0,
-            starts_slowly: false,
+            window: usize::MAX,
             in_flight: VecDeque::new(),
             in_flight_bytes: 0,
             requests: VecDeque::new(),
@@ -324,17 +324,17 @@ impl LearnerLink {
     pub(super) fn record_acked(&mut self, now: Time, zxid: Zxid) {
         if zxid > self.acked {
             self.acked = zxid;
-            self.starts_slowly = false;
             self.progress = now;
         }
         while let Some((_, bytes)) = pop_front_if(&mut self.in_flight, |(last, _)| *last <= zxid) {
             self.in_flight_bytes -= bytes;
+            self.window = self.window.saturating_add(bytes);
         }
     }
 
     /// Returns whether more may be sent before an acknowledgement arrives.
     pub(super) const fn can_send(&self, limit: usize) -> bool {
-        self.in_flight_bytes < if self.starts_slowly { 1 } else { limit }
+        self.in_flight_bytes < limit && self.in_flight_bytes < self.window
     }
 
     /// Returns whether the learner is synced, but its acknowledgements are far behind the commit point. Returns `false`

@@ -43,7 +43,10 @@ impl Leader {
                     learner.membership.clone_from(&core.membership);
                     learner.send(core, *server, Body::Membership(Box::new(core.membership.clone())));
                 }
-                learner.starts_slowly = self.attendance.get(server).is_some_and(|it| it.starts_over);
+                if self.attendance.get(server).is_some_and(|it| it.starts_over) {
+                    // Everything behind the next lost frame would be sent in vain.
+                    learner.window = 1;
+                }
                 core.event(ZabEvent::LearnerSync { learner: *server, mode });
                 learner.send(core, *server, Body::Sync(mode));
                 learner.target = learner.limit(core);
@@ -132,6 +135,7 @@ impl Leader {
             return;
         };
         learner.acked_new_leader = true;
+        learner.window = usize::MAX;
         self.attendance.entry(from).or_default().starts_over = false;
         learner.record_acked(core.now, tip);
         // A learner that had lost data has now recovered all of it. But such a learner must not help to establish the

@@ -52,6 +52,20 @@ fn lagging_learner_gets_missing_entries_from_memory_or_log() {
 }
 
 #[test]
+fn learner_behind_a_lossy_link_is_not_sent_its_whole_backlog_again_and_again() {
+    const BACKLOG: usize = 1_000;
+    let mut net = Net::with(1, 1, 2, |config| (config.window, config.chunk) = (2 * BACKLOG, 1));
+    net.form(1, &[]);
+    net.commit(1, BACKLOG, &[1]);
+    net.keep_trace = true;
+    net.faults.lose = 30;
+    net.follow(2, 1);
+    net.until("S2 is synced", |net| net.zab(2).is_synced());
+    let (attempts, messages) = (modes(&mut net, 1, 2).len(), net.bodies(1, 2).len());
+    assert!(attempts > 10 && messages < 5 * BACKLOG, "{messages} messages in {attempts} attempts");
+}
+
+#[test]
 fn learner_with_extra_entries_truncates_them_and_gets_the_rest() {
     let mut net = Net::new(3, 0, 3);
     net.start_with_log(1, 5, 1, &[entry(1, 1), entry(1, 2), entry(1, 3)]);
