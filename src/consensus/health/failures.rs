@@ -31,6 +31,10 @@ impl Failures {
         self.count
     }
 
+    pub(super) const fn as_leader(&self) -> u32 {
+        self.as_leader
+    }
+
     /// Records that the server serves at `now`.
     pub(super) fn record_service(&mut self, now: Time, is_leader: bool) {
         if is_leader {

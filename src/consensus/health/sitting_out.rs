@@ -8,8 +8,8 @@ use super::super::Protocol;
 use super::contact::Contact;
 use super::link::Grade;
 
-/// If several voters sit out and are needed, those with bad links wait this many times as long, up to the init timeout. So the
-/// others are elected first.
+/// If several voters sit out and are needed, each waits once for each of its failures, so that the best is elected first. Those with
+/// bad links wait this many times, which is the longest.
 const RELUCTANCE: u32 = 4;
 
 impl Protocol {
@@ -22,10 +22,11 @@ impl Protocol {
             return None;
         }
         let wait = self.health.election_time.saturating_add(self.longest_round_trip(now).saturating_mul(4));
-        let reluctant = wait.saturating_mul(RELUCTANCE).min(self.health.init_timeout);
+        let times =
+            if is_outdone { RELUCTANCE } else { self.health.failures.as_leader().min(RELUCTANCE - 1) };
         Some(Pause {
             until: now + self.health.failures.pause(self.health.init_timeout),
-            wait: if is_outdone { wait.max(reluctant) } else { wait },
+            wait: wait.saturating_mul(times).min(self.health.init_timeout).max(wait),
             committed: self.zab.committed(),
         })
     }

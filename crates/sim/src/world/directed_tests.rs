@@ -199,6 +199,25 @@ fn leader_that_has_lost_its_quorum_sits_out() {
 }
 
 #[test]
+fn voter_that_has_failed_more_often_returns_later() {
+    check(async |world| {
+        let mut failures = Vec::new();
+        for _ in 0..5 {
+            let [leader, one, other] = roles(world).await;
+            for follower in [one, other] {
+                world.apply(Fault::PartitionOneway(follower.id(), leader.id()));
+            }
+            wait_until(world, || !serves(&leader)).await;
+            failures.push(leader.id());
+            leader.rejoin();
+            world.sleep(2 * SECOND).await;
+        }
+        let is_streak = |three: &[_]| three.iter().all(|leader| *leader == three[0]);
+        assert!(!failures.windows(3).any(is_streak), "one voter fails again and again: {failures:?}");
+    });
+}
+
+#[test]
 fn leader_with_lossy_links_is_replaced_once() {
     check(async |world| {
         let [leader, one, other] = roles(world).await;
