@@ -87,6 +87,23 @@ fn replacement_of_a_killed_voter_is_ready_only_once_it_votes() {
 }
 
 #[test]
+fn vote_of_a_killed_voter_moves_although_no_leadership_lasts() {
+    check(0..2, async |world: World| {
+        let replicas = service(&world, 3, same).await;
+        replicas[0].host.power_loss();
+        let new = pod(&world, 3, |builder| builder);
+        let id = new.id().await;
+        for _ in 0..6 {
+            replicas[1].host.isolate();
+            world.sleep(seconds(2)).await;
+            replicas[1].host.rejoin();
+            world.sleep(seconds(3)).await;
+        }
+        assert!(new.voters().await.contains(&id));
+    });
+}
+
+#[test]
 fn replica_that_returns_without_its_disk_is_ready_only_once_it_votes() {
     check(0..2, async |world: World| {
         let replicas =

@@ -30,14 +30,16 @@ const LASTING: Duration = Duration::from_secs(30);
 /// The longest time between two views that counts as an absence. While this process was paused, the others may have been present.
 const MAX_GAP: Duration = Duration::from_secs(1);
 
+/// For how long a replica has missed each absent member while it led.
+pub(super) type Absences = BTreeMap<ServerId, Duration>;
+
 pub(super) struct Leader {
     cluster: ClusterId,
     server: ServerId,
     request: Option<Request>,
     /// The ids of the new replicas that are waiting, by disk. They are in the stored rules.
     admitted: BTreeMap<u64, ServerId>,
-    /// For how long this leader has missed each absent member.
-    absences: BTreeMap<ServerId, Duration>,
+    absences: Absences,
     last_view: Time,
     /// The members, and since when this leader has known them.
     members: (List, Time),
@@ -71,13 +73,13 @@ struct Known<'a> {
 }
 
 impl Leader {
-    pub(super) fn new(now: Time, cluster: ClusterId, server: ServerId) -> Self {
+    pub(super) fn new(now: Time, cluster: ClusterId, server: ServerId, absences: Absences) -> Self {
         Self {
             cluster,
             server,
             request: None,
             admitted: BTreeMap::new(),
-            absences: BTreeMap::new(),
+            absences,
             last_view: now,
             members: (List::new(), now),
             synced: BTreeMap::new(),
@@ -87,9 +89,12 @@ impl Leader {
         }
     }
 
-    pub(super) fn end(core: &mut Core) {
+    /// Returns the absences with which a next leadership may begin. They leave each member the time to find that leader.
+    pub(super) fn end(self, core: &mut Core) -> Absences {
         publish(core, None);
         core.emit(Output::AbandonRequest);
+        let longest = VOTE_ABSENCE.saturating_sub(RECONNECTION);
+        self.absences.into_iter().map(|(server, absence)| (server, absence.min(longest))).collect()
     }
 
     pub(super) fn handle_view(&mut self, core: &mut Core, view: &View) {
