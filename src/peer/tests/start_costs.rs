@@ -9,7 +9,7 @@ use super::cluster::{Cluster, sid};
 use super::machines::use_machines;
 use super::releases::{Before, Program, add, machine, problems, restart};
 use crate::machine::{Context, Machine, MachineError, Machines};
-use crate::peer::{Ensemble, EnsembleProblem, Halt, PeerConfig, PeerEvent};
+use crate::peer::{Ensemble, EnsembleProblem, Halt, Input, PeerConfig, PeerEvent};
 
 thread_local! {
     static CLONES: Cell<usize> = const { Cell::new(0) };
@@ -175,6 +175,23 @@ fn observer_with_a_filling_disk_saves_although_another_starts() {
     cluster.stalled_tasks.clear();
     cluster.run_for(Duration::from_secs(1));
     assert_eq!(saved(&cluster), [1, 0, 0, 1, 1]);
+}
+
+#[test]
+fn observer_gets_a_second_snapshot_in_a_minute_only_if_its_disk_was_full() {
+    let mut cluster = fleet(with::<Small>, 0);
+    for _ in 0..2 {
+        add(&mut cluster, 45);
+        let now = cluster.clock();
+        cluster.peer_mut(sid(5)).handle_free_space(now, Some(1_500));
+        cluster.run_for(Duration::from_secs(1));
+    }
+    assert_eq!(saved(&cluster), [0, 0, 0, 0, 1]);
+    for is_full in [true, false] {
+        cluster.input(sid(5), Input::DiskFull(is_full));
+    }
+    cluster.run_for(Duration::from_secs(1));
+    assert_eq!(saved(&cluster), [0, 0, 0, 0, 2]);
 }
 
 #[test]
