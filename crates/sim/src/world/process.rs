@@ -65,7 +65,7 @@ impl Process {
         let created = Client::new(connectors, Arc::new(clock), options);
         observe_clients(outer);
         #[expect(clippy::expect_used, reason = "invalid arguments should fail the test; see `# Panics`")]
-        let (client, driver) = created.expect("a client needs at least one server and valid options");
+        let (client, driver) = created.expect("a client needs at least one server and valid options; in a world without servers, use a client on a host");
         self.world.inner().executor().spawn(self.actor(), "client", driver);
         client
     }
