@@ -54,6 +54,7 @@ spec:
           image: registry.example/scheduler:1
           workingDir: /app
           # The address and the seed. The address is not the pod's name, because DNS gives out the old IP for a while after a restart.
+          # With IPv6, write "[$(POD_IP)]:8080", so that redirects are valid URLs.
           args: ["$(POD_IP):8080", "scheduler-seeds:8080"]
           env:
             - {name: POD_IP, valueFrom: {fieldRef: {fieldPath: status.podIP}}}
