@@ -9,7 +9,7 @@ use crate::types::{ServerId, Time};
 use super::super::core::Core;
 use super::super::link::LinkEnd;
 use super::super::output::StepDownReason;
-use super::learner_link::LearnerLink;
+use super::learner_link::{LearnerLink, SyncPhase};
 use super::{Leader, LeaderStage};
 
 /// What a leader knows about a server beyond its current link.
@@ -19,9 +19,9 @@ pub(super) struct Attendance {
     pub(super) heard: Option<Time>,
     /// When it last followed this leader, with no message to it overdue.
     pub(super) followed: Option<Time>,
-    /// Whether its last synchronisation broke off with frames in flight, and none has completed since.
+    /// Whether its last synchronisation broke off with frames in flight to or from it, and none has completed since.
     pub(super) starts_over: bool,
-    /// The size of those frames, until the host takes it to probe the link.
+    /// The size of the frames to it, until the host takes it to probe the link.
     undelivered: Option<usize>,
 }
 
@@ -86,6 +86,11 @@ impl Leader {
             let attendance = self.attendance.entry(server).or_default();
             attendance.starts_over = true;
             attendance.undelivered = Some(frames.len);
+        }
+        // The answer to the epoch lists the learner's history, so it can be too large for the link.
+        let lacks_answer = matches!(learner.phase, SyncPhase::Informed) && !learner.link.has_in_flight();
+        if lacks_answer && !self.is_established() {
+            self.attendance.entry(server).or_default().starts_over = true;
         }
         Some(learner)
     }

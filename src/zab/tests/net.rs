@@ -103,6 +103,8 @@ pub(super) struct Net {
     forked: Option<ServerId>,
     /// The (sender, receiver) pairs whose messages are all lost.
     pub(super) blocked: BTreeSet<(ServerId, ServerId)>,
+    /// Chooses messages that never arrive.
+    pub(super) loses: fn(&Body) -> bool,
     pub(super) rng: SeededRng,
     /// Messages in flight, by arrival.
     wire: BTreeMap<(Time, u64), (ServerId, ServerId, ZabMessage)>,
@@ -130,6 +132,7 @@ impl Net {
             read_delay: Duration::from_micros(300),
             forked: None,
             blocked: BTreeSet::new(),
+            loses: |_| false,
             rng: SeededRng::seed_from_u64(seed),
             wire: BTreeMap::new(),
             sent: 0,
@@ -493,7 +496,7 @@ impl Net {
 
     /// Puts a message on the wire.
     pub(super) fn inject(&mut self, from: ServerId, to: ServerId, message: ZabMessage) {
-        if self.rng.below(1000) < self.faults.lose {
+        if self.rng.below(1000) < self.faults.lose || (self.loses)(&message.body) {
             return;
         }
         let copies = 1 + u64::from(self.rng.below(1000) < self.faults.duplicate);

@@ -66,6 +66,25 @@ fn learner_behind_a_lossy_link_is_not_sent_its_whole_backlog_again_and_again() {
 }
 
 #[test]
+fn bid_ends_if_one_kind_of_its_messages_is_always_lost() {
+    let kinds: [fn(&Body) -> bool; 3] = [
+        |body| matches!(body, Body::LeaderInfo { .. }),
+        |body| matches!(body, Body::NewLeader { .. }),
+        |body| matches!(body, Body::AckEpoch(_)),
+    ];
+    for (kind, loses) in kinds.into_iter().enumerate() {
+        let mut net = Net::new(3, 0, 1);
+        net.loses = loses;
+        net.lead(3);
+        net.follow(1, 3);
+        net.follow(2, 3);
+        let limit = 2 * net.server(3).config.init_timeout;
+        net.run(limit);
+        assert!(!net.server(3).ended.is_empty(), "kind {kind}");
+    }
+}
+
+#[test]
 fn learner_with_extra_entries_truncates_them_and_gets_the_rest() {
     let mut net = Net::new(3, 0, 3);
     net.start_with_log(1, 5, 1, &[entry(1, 1), entry(1, 2), entry(1, 3)]);
