@@ -8,8 +8,8 @@ use super::super::Protocol;
 use super::contact::Contact;
 use super::link::Grade;
 
-/// If several voters sit out and are needed, each waits once for each of its failures, so that the best is elected first. Those with
-/// bad links wait this many times, which is the longest.
+/// If several voters sit out and are needed, the best should be elected first. So a voter with bad links multiplies its wait by this
+/// factor. Any other multiplies it by the number of its failures, but by less than this.
 const RELUCTANCE: u32 = 4;
 
 impl Protocol {

@@ -93,7 +93,8 @@ impl Leader {
     pub(super) fn end(self, core: &mut Core) -> Absences {
         publish(core, None);
         core.emit(Output::AbandonRequest);
-        let longest = VOTE_ABSENCE.saturating_sub(RECONNECTION);
+        let first_limit = core.settings.replace_after.unwrap_or(VOTE_ABSENCE).min(VOTE_ABSENCE);
+        let longest = first_limit.saturating_sub(RECONNECTION);
         self.absences.into_iter().map(|(server, absence)| (server, absence.min(longest))).collect()
     }
 
