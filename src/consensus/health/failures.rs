@@ -22,6 +22,8 @@ pub(super) struct Failures {
     serving_since: Option<Time>,
     /// The end and the length of the last cool-down.
     cool_down: (Time, Duration),
+    /// The end of the last cool-down that a failure has begun.
+    failed_until: Time,
     /// Why it last failed to lead, unless it has led since.
     cause: Option<StepDownReason>,
 }
@@ -57,6 +59,7 @@ impl Failures {
                 self.as_leader = self.as_leader.saturating_add(1);
                 self.cause = Some(reason);
                 self.cool_down(now);
+                self.failed_until = self.cool_down.0;
             }
             _ => return,
         }
@@ -86,6 +89,11 @@ impl Failures {
 
     pub(super) fn is_cooling_down(&self, now: Time) -> bool {
         now < self.cool_down.0
+    }
+
+    /// Returns whether the cool-down of a failure lasts, even if the server has led since.
+    pub(super) fn has_just_failed(&self, now: Time) -> bool {
+        now < self.failed_until
     }
 
     /// Returns why this server could not lead, until it has led or has served for a minute.

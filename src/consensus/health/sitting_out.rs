@@ -36,8 +36,8 @@ impl Protocol {
         if self.zab.role() != ZabRole::Leader || !self.is_outdone(now) {
             return;
         }
-        // A voter that leads in its cool-down was needed. Its lossy links are better than an election after each report.
-        let avoids_losses = self.health.gives_way && !self.health.failures.is_cooling_down(now);
+        // A voter that leads so soon after a failure was needed. Its lossy links are better than an election after each report.
+        let avoids_losses = self.health.gives_way && !self.health.failures.has_just_failed(now);
         if avoids_losses || self.own_quorum(now) == Grade::Down {
             self.zab.give_up(now, StepDownReason::NoProgress);
         }

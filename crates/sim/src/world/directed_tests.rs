@@ -299,6 +299,25 @@ async fn lose_probes(world: &World, sender: &SimServer, receivers: &[&SimServer]
 }
 
 #[test]
+fn lossy_leader_is_replaced_although_it_has_just_given_way() {
+    check(async |world| {
+        let [leader, one, other] = roles(world).await;
+        let leads = |server: &SimServer| world.current_leader().is_some_and(|it| it.id() == server.id());
+        leader.partition(&other);
+        wait_until(world, || leads(&one)).await;
+        leader.rejoin();
+        world.sleep(2 * SECOND).await;
+        one.crash();
+        wait_until(world, || leads(&leader)).await;
+        one.restart();
+        world.sleep(2 * SECOND).await;
+        lose_probes(world, &leader, &[&one, &other, &one, &other]).await;
+        world.sleep(3 * SECOND).await;
+        assert!(!leads(&leader), "the leader with lossy links has stayed");
+    });
+}
+
+#[test]
 fn lossy_leader_stays_if_the_other_link_had_a_loss_too() {
     check(async |world| {
         let [leader, one, other] = roles(world).await;
