@@ -169,28 +169,28 @@ impl ServerBuilder {
         Self { replace_after: Some(absence.into()), ..self }
     }
 
-    /// Sets whether this server may found an ensemble; by default it may. An ensemble is founded once all its voters run and
+    /// Sets whether this server may bootstrap an ensemble; by default it may. That happens once all its voters run and
     /// none has data.
     ///
-    /// So enough servers without data, which reach no server with data, found a second ensemble. To rule that out, pass `false`
+    /// So enough servers without data, which reach no server with data, bootstrap a second ensemble. To rule that out, pass `false`
     /// once the ensemble exists.
     #[doc(alias("bootstrap"))]
     pub fn may_found(self, may_found: bool) -> Self {
         Self { founders: Some(Founders::all_voters_if(may_found)), ..self }
     }
 
-    /// Founds the ensemble with the data of a [backup](crate::backup), instead of none. Give all replicas the same backup. This
+    /// Bootstraps the ensemble with the data of a [backup](crate::backup), instead of none. Give all replicas the same backup. This
     /// has no effect on a replica that has data, or that finds an ensemble. With `may_found(false)`, any other replica logs an
     /// error, and waits for an ensemble.
     ///
-    /// Clients of the old ensemble may still hold locks. So the founding waits until no replica of it has answered for
+    /// Clients of the old ensemble may still hold locks. So the bootstrap waits until no replica of it has answered for
     /// [`Timing::session_max`], which is 60 seconds by default.
     #[doc(alias("bootstrap", "restore"))]
     pub fn found_from(self, backup: impl Into<PathBuf>) -> Self {
         Self { backup: Some(backup.into()), ..self }
     }
 
-    /// Sets the lowest epoch of an ensemble that is [founded from a backup](Self::found_from); see
+    /// Sets the lowest epoch of an ensemble that is [bootstrapped from a backup](Self::found_from); see
     /// [`FoundingOptions::min_epoch`](crate::backup::FoundingOptions::min_epoch).
     pub fn min_epoch(self, epoch: Epoch) -> Self {
         Self { min_epoch: Some(epoch), ..self }
@@ -219,7 +219,7 @@ impl ServerBuilder {
     }
 
     /// Sets the whole configuration of the node, in place of [`members`](Self::members). The addresses are those in its ensemble.
-    /// It also decides whether the server may found one, unless you call [`may_found`](Self::may_found). If that call
+    /// It also decides whether the server may bootstrap one, unless you call [`may_found`](Self::may_found). If that call
     /// contradicts one of [`set_founds_when_all_are_new`](crate::peer::PeerConfig::set_founds_when_all_are_new), it may not.
     pub fn config(self, config: NodeConfig) -> Self {
         Self { config: Some(config), ..self }

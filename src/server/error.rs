@@ -37,7 +37,7 @@ pub enum StartError {
     /// The replica must not take part in the ensemble.
     #[error(transparent)]
     Replica(#[from] ReplicaError),
-    /// The backup to found the ensemble from cannot be restored.
+    /// The backup to bootstrap the ensemble from cannot be restored.
     #[error(transparent)]
     Backup(#[from] BackupError),
     /// The server stopped while it recovered its data.
@@ -93,7 +93,7 @@ pub enum ReplicaError {
         "server {0} was removed from the ensemble; to join as a new replica, start with an empty directory"
     )]
     Removed(ServerId),
-    /// This replica was absent for long while it founded the ensemble, and the other founders have started again without it. Its
+    /// This replica was absent for long during the bootstrap, and the other first voters have started again without it. Its
     /// directory has no write that was acknowledged.
     #[error(
         "the other founders have started again without this replica; to join them, start with an empty directory"
