@@ -11,10 +11,12 @@ runs. Then it follows again, and the leader is killed. It must find the next one
 
 * every write that was acknowledged is there, also those of the last moment;
 * all sessions continue with their passwords and ephemeral nodes, and kazoo's client keeps its lock;
-* a second mirror, which is suspended until ZooKeeper has stopped, fails and writes nothing.
+* a second mirror, which is suspended until ZooKeeper has stopped, fails and writes nothing. So does a third one, which is held up
+  right after its first copy, because nobody reads its messages.
 """
 
 import argparse
+import fcntl
 import os
 import shutil
 import signal
@@ -61,7 +63,7 @@ class ZooKeeper:
 class Mirror:
     """A running `quorate mirror`, and the configuration of the server that continues with its data."""
 
-    def __init__(self, program, zookeeper, name, address):
+    def __init__(self, program, zookeeper, name, address, stderr=subprocess.PIPE):
         self.program, self.zookeeper, self.address = program, zookeeper, address
         directory = os.path.join(zookeeper.directory, name)
         os.makedirs(directory)
@@ -71,7 +73,7 @@ class Mirror:
             file.write(f"admin.enableServer=false\nDigestAuthenticationProvider.superDigest={SUPER_DIGEST}\n")
             file.write("maxClientCnxns=0\nextendedTypesEnabled=true\nznode.container.checkIntervalMs=86400000\n")
         command = [program, "mirror", ",".join(zookeeper.addresses), self.config]
-        self.process = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
+        self.process = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=stderr, text=True)
 
     def find_leader(self):
         """Waits until the mirror has the data of a leader. Returns the number of that server."""
@@ -112,7 +114,7 @@ class Writers:
         self.client.start()
         self.client.create("/written")
         self.acknowledged, self.stopping = [], threading.Event()
-        self.threads = [threading.Thread(target=self.write, args=(number,)) for number in range(WRITERS)]
+        self.threads = [threading.Thread(target=self.write, args=(number,), daemon=True) for number in range(WRITERS)]
         for thread in self.threads:
             thread.start()
 
@@ -133,8 +135,18 @@ class Writers:
             thread.join()
 
 
+def full_pipe():
+    """Returns the two ends of a pipe whose next write blocks."""
+    reader, writer = os.pipe()
+    os.write(writer, b" " * fcntl.fcntl(writer, fcntl.F_GETPIPE_SZ))
+    return os.fdopen(reader), writer
+
+
 def switch(program, zookeeper, sessions):
     """Lets a mirror follow an election, and replaces ZooKeeper while clients write."""
+    unread, pipe = full_pipe()
+    held_up = Mirror(program, zookeeper, "held-up", f"127.0.0.1:{free_ports(1)[0]}", stderr=pipe)
+    os.close(pipe)
     mirror = Mirror(program, zookeeper, "quorate", zookeeper.addresses[0])
     leader = mirror.find_leader()
     suspended = Mirror(program, zookeeper, "suspended", f"127.0.0.1:{free_ports(1)[0]}")
@@ -165,6 +177,8 @@ def switch(program, zookeeper, sessions):
         suspended.process.send_signal(signal.SIGCONT)
         _, errors = suspended.process.communicate()
         check(suspended.process.returncode == 1 and "no complete copy" in errors, "an outdated copy was written", errors)
+        errors = unread.read().strip()
+        check(held_up.process.wait() == 1 and "no complete copy" in errors, "a mirror that was held up wrote its copy", errors)
         kazoo.retry(kazoo.exists, "/")
         check(kazoo.client_id[0] == session_id and lock.is_acquired and holder in kazoo.get_children("/lock"), "the lock was lost")
         resume(mirror.address, sessions, ephemerals)

@@ -1,4 +1,4 @@
-use std::cell::Cell;
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::io::{self, ErrorKind, Read};
@@ -149,7 +149,7 @@ impl ZooKeeper {
         signal: &Receiver<Infallible>,
     ) -> Result<ZooKeeperMirror, MirrorError> {
         let mut copy = None;
-        let mut gaps = Gaps::new(clock.now().time);
+        let mut gaps = Rc::new(RefCell::new(Gaps::default()));
         let (mut last_error, mut lost, began) = (String::new(), None, clock.now().time);
         loop {
             for (id, leader, stream) in self
@@ -157,14 +157,15 @@ impl ZooKeeper {
                 .iter()
                 .filter_map(|(id, voter)| Some((*id, &voter.quorum, connect_to_leader(voter)?)))
             {
-                let has_answered = Rc::new(Cell::new(false));
+                let new_gaps = Rc::default();
                 let Ok(input) = stream.try_clone() else { continue };
-                let input = Answering { stream: input, has_answered: Rc::clone(&has_answered) };
+                let input = Timed { stream: input, clock: clock.clone(), gaps: Rc::clone(&new_gaps) };
                 let joined = ZooKeeperMirror::join(input, stream);
                 // A port forwarder accepts connections for a follower too.
-                if !has_answered.get() {
+                if new_gaps.borrow().last_seen.is_none() {
                     continue;
                 }
+                gaps = new_gaps;
                 copy = None;
                 let followed = joined.and_then(|joined| {
                     last_error.clear();
@@ -172,11 +173,7 @@ impl ZooKeeper {
                         "Following the leader at {leader}, from zxid {:#x}. To switch, stop the other ZooKeeper servers first and the leader last.",
                         joined.last_zxid().as_u64()
                     );
-                    gaps = Gaps::new(clock.now().time);
-                    copy.insert(joined).follow(|| {
-                        gaps.record_packet(clock.now().time);
-                        signal.try_recv() == Err(TryRecvError::Disconnected)
-                    })
+                    copy.insert(joined).follow(|| signal.try_recv() == Err(TryRecvError::Disconnected))
                 });
                 lost = Some((id, clock.now().time));
                 match followed {
@@ -203,8 +200,8 @@ impl ZooKeeper {
                 copy = None;
             }
             let is_stopped = self.is_stopped();
-            gaps.record_search(clock.now().time);
-            if is_stopped && gaps.may_have_missed_writes() {
+            gaps.borrow_mut().record_search(clock.now().time);
+            if is_stopped && gaps.borrow().may_have_missed_writes() {
                 return Err(MirrorError::Incomplete);
             }
             if is_stopped || signal.recv_timeout(SEARCH_INTERVAL) == Err(RecvTimeoutError::Disconnected) {
@@ -231,23 +228,20 @@ impl ZooKeeper {
 
 /// Detects gaps: periods in which the mirror has neither received packets nor searched for a leader, for example
 /// because it was suspended. During a gap, the leader may have dropped the mirror, and continued without it.
+#[derive(Default)]
 struct Gaps {
-    last_seen: Time,
+    last_seen: Option<Time>,
     /// When the last gap ended. `None` if there was no gap, or if the connection is known to have survived the last
     /// one.
     gap_ended: Option<Time>,
 }
 
 impl Gaps {
-    fn new(now: Time) -> Self {
-        Self { last_seen: now, gap_ended: None }
-    }
-
     fn record_search(&mut self, now: Time) {
-        if now.since(self.last_seen) > MAX_GAP {
+        if self.last_seen.is_some_and(|seen| now.since(seen) > MAX_GAP) {
             self.gap_ended = Some(now);
         }
-        self.last_seen = now;
+        self.last_seen = Some(now);
     }
 
     fn record_packet(&mut self, now: Time) {
@@ -269,15 +263,20 @@ fn connect_to_leader(voter: &ServerLine) -> Option<TcpStream> {
     Some(stream)
 }
 
-/// A connection that records whether anything has arrived.
-struct Answering {
+/// A connection that records when data arrives, from its first byte on.
+struct Timed {
     stream: TcpStream,
-    has_answered: Rc<Cell<bool>>,
+    clock: SystemClock,
+    gaps: Rc<RefCell<Gaps>>,
 }
 
-impl Read for Answering {
+impl Read for Timed {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        self.stream.read(buffer).inspect(|len| self.has_answered.set(self.has_answered.get() || *len > 0))
+        let len = self.stream.read(buffer)?;
+        if len > 0 {
+            self.gaps.borrow_mut().record_packet(self.clock.now().time);
+        }
+        Ok(len)
     }
 }
 
@@ -316,7 +315,7 @@ mod tests {
     #[test]
     fn writes_may_be_missing_after_a_gap_until_the_leader_has_sent_new_packets() {
         let second = |number: u64| Time::from_millis(number * 1_000);
-        let mut gaps = Gaps::new(second(0));
+        let mut gaps = Gaps::default();
         (1..20).for_each(|number| gaps.record_packet(second(number)));
         assert!(!gaps.may_have_missed_writes());
         (0..100).for_each(|_| gaps.record_packet(second(60)));
