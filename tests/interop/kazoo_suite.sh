@@ -17,7 +17,8 @@ export ZOOKEEPER_VERSION=3.8.0 ZOOKEEPER_CLASSPATH=none ZOOKEEPER_PORT_OFFSET=${
 # With this variable, the suite checks the installation of ZooKeeper in kazoo's own CI.
 unset CI
 report=target/interop/kazoo-suite.log
-"$venv/bin/python" -W ignore -m pytest -q -p no:cacheprovider -p kazoo_suite --tb=short --pyargs kazoo.tests "$@" >"$report" 2>&1 || true
+# `test_errno` uses no server. It closes a file, and fails if a client of an earlier test reuses the descriptor.
+"$venv/bin/python" -W ignore -m pytest -q -p no:cacheprovider -p kazoo_suite --tb=short --pyargs kazoo.tests -k 'not test_errno' "$@" >"$report" 2>&1 || true
 grep -E '^[0-9]+ (passed|failed).* in ' "$report"
 
 if grep -E '^(FAILED|ERROR) ' "$report"; then
