@@ -31,6 +31,6 @@ impl FileLocks for OsLocks {
         file.try_lock()?;
         let metadata = file.metadata()?;
         let identity = format!("{} {} {}", self.boot_id, metadata.dev(), metadata.ino());
-        Ok(LockedFile { file: Box::new(OsFile(file)), identity })
+        Ok(LockedFile::new(Box::new(OsFile(file)), identity))
     }
 }

@@ -11,9 +11,18 @@ pub trait FileLocks: Send + Sync {
 }
 
 /// A file that is locked until this value is dropped.
+#[non_exhaustive]
 pub struct LockedFile {
     /// The handle that has the lock.
     pub file: Box<dyn File>,
     /// The boot id of the system, and the device and the inode of that handle. Two open files with one identity have one lock.
     pub identity: String,
+}
+
+impl LockedFile {
+    /// Wraps a handle that already has the lock.
+    #[must_use]
+    pub fn new(file: Box<dyn File>, identity: String) -> Self {
+        Self { file, identity }
+    }
 }

@@ -318,7 +318,7 @@ impl SimDisk {
             _lock: Some(lock),
         };
         let identity = format!("{} {device} {file}", state.reboots);
-        Ok(quorate::hooks::LockedFile { file: Box::new(handle), identity })
+        Ok(quorate::hooks::LockedFile::new(Box::new(handle), identity))
     }
 
     fn edit(&self) -> MutexGuard<'_, SimDiskState> {
