@@ -149,7 +149,7 @@ impl ZooKeeper {
         signal: &Receiver<Infallible>,
     ) -> Result<ZooKeeperMirror, MirrorError> {
         let mut copy = None;
-        let mut gaps = Rc::new(RefCell::new(Gaps::default()));
+        let mut gaps = Gaps::default();
         let (mut last_error, mut lost, began) = (String::new(), None, clock.now().time);
         loop {
             for (id, leader, stream) in self
@@ -157,15 +157,16 @@ impl ZooKeeper {
                 .iter()
                 .filter_map(|(id, voter)| Some((*id, &voter.quorum, connect_to_leader(voter)?)))
             {
-                let new_gaps = Rc::default();
+                let while_joining = Rc::default();
                 let Ok(input) = stream.try_clone() else { continue };
-                let input = Timed { stream: input, clock: clock.clone(), gaps: Rc::clone(&new_gaps) };
+                let input = Timed { stream: input, clock: clock.clone(), gaps: Rc::clone(&while_joining) };
                 let joined = ZooKeeperMirror::join(input, stream);
                 // A port forwarder accepts connections for a follower too.
-                if new_gaps.borrow().last_seen.is_none() {
+                if while_joining.borrow().last_seen.is_none() {
                     continue;
                 }
-                gaps = new_gaps;
+                // From here on only whole packets count: while one trickles in, the copy lacks a committed write.
+                gaps = while_joining.take();
                 copy = None;
                 let followed = joined.and_then(|joined| {
                     last_error.clear();
@@ -173,7 +174,7 @@ impl ZooKeeper {
                         "Following the leader at {leader}, from zxid {:#x}. To switch, stop the other ZooKeeper servers first and the leader last.",
                         joined.last_zxid().as_u64()
                     );
-                    copy.insert(joined).follow(|| signal.try_recv() == Err(TryRecvError::Disconnected))
+                    copy.insert(joined).follow(|| { gaps.record_packet(clock.now().time); signal.try_recv() == Err(TryRecvError::Disconnected) })
                 });
                 lost = Some((id, clock.now().time));
                 match followed {
@@ -200,8 +201,8 @@ impl ZooKeeper {
                 copy = None;
             }
             let is_stopped = self.is_stopped();
-            gaps.borrow_mut().record_search(clock.now().time);
-            if is_stopped && gaps.borrow().may_have_missed_writes() {
+            gaps.record_search(clock.now().time);
+            if is_stopped && gaps.may_have_missed_writes() {
                 return Err(MirrorError::Incomplete);
             }
             if is_stopped || signal.recv_timeout(SEARCH_INTERVAL) == Err(RecvTimeoutError::Disconnected) {
@@ -298,7 +299,9 @@ fn connect(host: &str, port: u16) -> io::Result<TcpStream> {
 
 #[cfg(test)]
 mod tests {
+    use std::io::Write as _;
     use std::net::TcpListener;
+    use std::thread;
 
     use super::*;
 
@@ -324,6 +327,37 @@ mod tests {
         assert!(!gaps.may_have_missed_writes());
         (100..120).for_each(|number| gaps.record_search(second(number)));
         assert!(gaps.may_have_missed_writes());
+    }
+
+    #[test]
+    #[expect(clippy::disallowed_methods, reason = "the command runs in real time")]
+    fn copy_is_refused_if_the_leader_stops_during_a_transaction_that_arrives_slowly() {
+        let (inform, up_to_date, snap, leader_info) = (8, 12, 15, 17);
+        let field = |data: &[u8]| [&(data.len() as u32).to_be_bytes(), data].concat();
+        let packet = |kind: i32, data| [&kind.to_be_bytes()[..], &[0; 8], &field(data), &[0; 4]].concat();
+        let empty_tree = [vec![0; 8], field(b"/"), field(b"BenWasHere")].concat();
+        let first_copy =
+            [packet(leader_info, &[0, 1, 0, 0]), packet(snap, &[]), empty_tree, packet(up_to_date, &[])];
+        let transaction = packet(inform, &[0; 100]);
+
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let address = listener.local_addr().unwrap();
+        let zookeeper = ZooKeeper::parse("zk1:2181", &format!("server.1={address}:1\nversion=0")).unwrap();
+        let leader = thread::spawn(move || {
+            let (mut stream, _) = listener.accept().unwrap();
+            drop(listener);
+            stream.write_all(&first_copy.concat()).unwrap();
+            // The mirror's greeting and its acknowledgement, which shows that it has begun to read.
+            stream.read_exact(&mut [0; 40 + 24]).unwrap();
+            for byte in &transaction[..8] {
+                thread::sleep(MAX_GAP / 4);
+                stream.write_all(&[*byte]).unwrap();
+            }
+        });
+        let (_no_signal, signal) = mpsc::channel();
+        let copy = zookeeper.follow(&SystemClock::new().unwrap(), &signal);
+        assert!(matches!(copy, Err(MirrorError::Incomplete)), "{copy:?}");
+        leader.join().unwrap();
     }
 
     #[test]
