@@ -174,7 +174,10 @@ impl ZooKeeper {
                         "Following the leader at {leader}, from zxid {:#x}. To switch, stop the other ZooKeeper servers first and the leader last.",
                         joined.last_zxid().as_u64()
                     );
-                    copy.insert(joined).follow(|| { gaps.record_packet(clock.now().time); signal.try_recv() == Err(TryRecvError::Disconnected) })
+                    copy.insert(joined).follow(|| {
+                        gaps.record_packet(clock.now().time);
+                        signal.try_recv() == Err(TryRecvError::Disconnected)
+                    })
                 });
                 lost = Some((id, clock.now().time));
                 match followed {
@@ -264,7 +267,7 @@ fn connect_to_leader(voter: &ServerLine) -> Option<TcpStream> {
     Some(stream)
 }
 
-/// A connection that records when data arrives, from its first byte on.
+/// A connection that records when data arrives. That shows the gaps during the first copy, which reports no packets.
 struct Timed {
     stream: TcpStream,
     clock: SystemClock,
