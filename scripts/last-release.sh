@@ -11,12 +11,7 @@ cd "$(dirname "$0")/.."
 source scripts/releases.sh
 
 # Each test has its reason in a comment above it.
-excused=(
-    # Demands that the release's manual lists every metric, but `not_serving` and `lost_log_lines` are new.
-    reference::every_metric_is_listed_with_its_type_and_meaning
-    # Demands that `sticky` moves on to the next id, which drove all clients to one instance. The docs promise only another one.
-    groups::registry_shares_its_instances_with_curator_and_chooses_between_them
-)
+excused=()
 
 programs=(tests/{library,simulation} benches/trio crates/admin/tests server/tests examples docs README.md PACKAGE.md)
 tree=target/last-release
@@ -27,9 +22,6 @@ mkdir -p $tree/target
 git ls-files -z --cached --others --exclude-standard | tar -c --null -T - | tar -x -C $tree
 [ ! -d target/debug ] || tar -c --format pax --exclude incremental target/debug | tar -x -C $tree
 git archive "$last_release" "${programs[@]}" | tar -x -m --exclude Cargo.toml -C $tree
-# The tests of 0.1.4 look for their fixtures from the folder tests/.
-ln -s tests/library $tree
-ln -s ../{directories,releases} $tree/tests/simulation
 
 # The examples in the release's API docs join those of its manual.
 git grep -lE '^ *//[/!] ```' "$last_release" -- src 'crates/*/src/*' server/src | while read -r file; do

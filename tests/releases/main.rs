@@ -1,6 +1,8 @@
 //! Opens what the program of each release has stored. `tests/interop/write_fixtures.py` writes and describes the fixtures.
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
 
+#[cfg(target_os = "linux")]
+mod crashed;
 mod directories;
 mod fixed_lists;
 mod listing;
