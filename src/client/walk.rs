@@ -1,23 +1,39 @@
-//! Reads many nodes in few requests.
+//! Reads many nodes in few round trips, without delaying the session's heartbeats.
+//!
+//! The answers to heartbeats wait behind all other answers. So a walk learns the size of each node before it reads the data, and
+//! has only a *window* of bytes under way. The window starts small, and follows the speed at which the answers arrive.
 //!
 //! Each request is a multi-read. Unlike a page of entries, that can span many parents, and distinguishes no data from empty data.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
 
 use futures::future::join_all;
 
 use super::{Client, ClientError, NodeData};
 
-use crate::types::{ChildCursor, ErrorCode, Query, Read, ReadResult, ZnodePath};
+use crate::types::{ChildCursor, ErrorCode, Query, Read, ReadResult, Stat, ZnodePath};
 
-/// How many reads the first request has. The sizes of the nodes are unknown then.
-const FIRST_BATCH: usize = 32;
+/// The first and smallest window, in bytes.
+const MIN_WINDOW: usize = 32 << 10;
 
-/// By which factor the requests grow from step to step, or shrink after a refusal.
-const GROWTH: usize = 4;
+/// The largest window, in bytes.
+const MAX_WINDOW: usize = 32 << 20;
 
-/// How many requests are under way at a time.
+/// By which factor a window may exceed the largest step so far.
+const MAX_GROWTH: usize = 16;
+
+/// How many requests share the window. A server seems silent during one long answer.
 const REQUESTS: usize = 16;
+
+/// By which factor the number of reads in a request shrinks after a refusal, and grows again with each step.
+const BATCH_FACTOR: usize = 4;
+
+/// The bytes of a result beside its data or names: mostly the stat.
+const RESULT_LEN: usize = 80;
+
+/// The bytes that a child's name is assumed to have.
+const NAME_LEN: usize = 32;
 
 /// A read of nodes at or below a root. The nodes may show different moments, so register a watch first.
 ///
@@ -26,8 +42,12 @@ pub(crate) struct Walk<'a> {
     client: &'a Client,
     root: &'a ZnodePath,
     unread: VecDeque<Visit>,
-    /// How many reads the next request may have.
+    /// How many bytes the next step may ask for. It exceeds that by less than one node.
+    window: usize,
+    /// How many reads each of its requests may have.
     batch: usize,
+    /// The time of the quickest step, which is about that of a round trip.
+    quickest: Duration,
     nodes: BTreeMap<ZnodePath, NodeData>,
 }
 
@@ -40,24 +60,35 @@ struct Visit {
 }
 
 enum Part {
-    Data,
-    Children { after: Option<ChildCursor> },
+    Stat,
+    Data { len: usize },
+    Children { after: Option<ChildCursor>, count: usize },
 }
 
 impl<'a> Walk<'a> {
     /// Prepares to read `root`, and this many levels below it.
     pub(crate) fn of_tree(client: &'a Client, root: &'a ZnodePath, levels: usize) -> Self {
-        let mut walk = Self::of_nodes(client, root, vec![root.clone()]);
+        let mut walk = Self::of_nodes(client, root, Vec::new());
+        walk.unread.push_back(Visit { path: root.clone(), part: Part::Data { len: 0 }, levels: 0 });
         if levels > 0 {
-            walk.unread.push_back(Visit { path: root.clone(), part: Part::Children { after: None }, levels });
+            let part = Part::Children { after: None, count: 0 };
+            walk.unread.push_back(Visit { path: root.clone(), part, levels });
         }
         walk
     }
 
     /// Prepares to read these nodes, without their children.
     pub(crate) fn of_nodes(client: &'a Client, root: &'a ZnodePath, paths: Vec<ZnodePath>) -> Self {
-        let unread = paths.into_iter().map(|path| Visit { path, part: Part::Data, levels: 0 }).collect();
-        Self { client, root, unread, batch: FIRST_BATCH, nodes: BTreeMap::new() }
+        let unread = paths.into_iter().map(|path| Visit { path, part: Part::Stat, levels: 0 }).collect();
+        Self {
+            client,
+            root,
+            unread,
+            window: MIN_WINDOW,
+            batch: Query::PAGE_ITEMS,
+            quickest: Duration::MAX,
+            nodes: BTreeMap::new(),
+        }
     }
 
     /// Reads the rest, and returns all nodes.
@@ -68,59 +99,83 @@ impl<'a> Walk<'a> {
         Ok(self.nodes)
     }
 
-    /// Reads as much as one round trip allows.
+    /// Reads one window, in one round trip.
     pub(super) async fn step(&mut self) -> Result<(), ClientError> {
-        let count = self.batch.min(self.unread.len());
-        let requests = (self.unread.len() / self.batch).clamp(1, REQUESTS);
-        let batches: Vec<Vec<_>> = (0..requests).map(|_| self.unread.drain(..count).collect()).collect();
+        let batches = self.take_batches();
+        let began = self.client.clock().now().time;
         let answers = join_all(batches.iter().map(|visits| read_together(self.client, visits))).await;
-        self.batch = self.batch.max(count * GROWTH).min(Query::PAGE_ITEMS);
+        let now = self.client.clock().now().time;
+
+        self.batch = (self.batch * BATCH_FACTOR).min(Query::PAGE_ITEMS);
+        let mut arrived = 0;
         for (visits, answer) in batches.into_iter().zip(answers) {
-            let results = match answer {
-                Err(error) if count > 1 && error.may_be_too_large() => {
-                    self.batch = self.batch.min(count.div_ceil(GROWTH));
+            match answer {
+                Err(error) if visits.len() > 1 && error.may_be_too_large() => {
+                    self.batch = self.batch.min(visits.len().div_ceil(BATCH_FACTOR));
                     self.unread.extend(visits);
-                    continue;
                 }
-                results => results?,
-            };
-            // A server seems silent during a long answer, so the next ones should be no longer than a page.
-            let len: usize = results.iter().flatten().map(len_of).sum();
-            self.batch = self.batch.min(count * Query::PAGE_LEN / len.max(1)).max(1);
-            for (visit, result) in visits.into_iter().zip(results) {
-                self.record(visit, result)?;
+                results => {
+                    for (visit, result) in visits.into_iter().zip(results?) {
+                        arrived += visit.len();
+                        self.record(visit, result)?;
+                    }
+                }
             }
         }
+        let lease = self.client.valid_until().map_or(Duration::ZERO, |until| until.since(now));
+        self.quickest = self.quickest.min(now.since(began));
+        // A step should take a fifth of what is left of the lease. But on a long link, it must be allowed more than its round trip.
+        let allowed = (self.quickest * 2).clamp(lease / 5, lease / 2);
+        self.window = next_window(self.window, arrived, now.since(began), allowed);
         Ok(())
+    }
+
+    /// Takes the reads of the next step, grouped into requests.
+    fn take_batches(&mut self) -> Vec<Vec<Visit>> {
+        // A step reads at least one node, so the size of the only one does not matter.
+        if self.unread.len() == 1
+            && let Some(Visit { part: part @ Part::Stat, .. }) = self.unread.front_mut()
+        {
+            *part = Part::Data { len: 0 };
+        }
+        let (mut batches, mut total) = (Vec::new(), 0);
+        while batches.len() < REQUESTS && total < self.window && !self.is_done() {
+            let (mut visits, mut len) = (Vec::new(), 0);
+            while visits.len() < self.batch
+                && len < self.window / REQUESTS
+                && total + len < self.window
+                && let Some(visit) = self.unread.pop_front()
+            {
+                len += visit.len();
+                visits.push(visit);
+            }
+            total += len;
+            batches.push(visits);
+        }
+        batches
     }
 
     fn record(&mut self, visit: Visit, result: Result<ReadResult, ErrorCode>) -> Result<(), ClientError> {
         let Visit { path, levels, .. } = visit;
         match result {
+            Ok(ReadResult::Stat(stat)) => {
+                self.add_children(&path, &stat, levels);
+                let len = usize::try_from(stat.data_length).unwrap_or(0);
+                self.unread.push_back(Visit { path, part: Part::Data { len }, levels: 0 });
+            }
             Ok(ReadResult::Data { data, stat }) => {
-                if levels > 0 && stat.num_children > 0 {
-                    self.unread.push_back(Visit {
-                        path: path.clone(),
-                        part: Part::Children { after: None },
-                        levels,
-                    });
-                }
+                self.add_children(&path, &stat, levels);
                 self.nodes.insert(path, NodeData { data, stat });
             }
-            Ok(ReadResult::ChildrenPage { names, next, .. }) => {
+            Ok(ReadResult::ChildrenPage { names, next, stat }) => {
+                // Each page needs the one before it, so it must not wait for the window.
                 if next.is_some() {
-                    self.unread.push_back(Visit {
-                        path: path.clone(),
-                        part: Part::Children { after: next },
-                        levels,
-                    });
+                    let part = Part::Children { after: next, count: page_items(&stat) };
+                    self.unread.push_front(Visit { path: path.clone(), part, levels });
                 }
                 let levels = levels.saturating_sub(1);
-                self.unread.extend(names.iter().map(|name| Visit {
-                    path: path.child(name),
-                    part: Part::Data,
-                    levels,
-                }));
+                let child = |name| Visit { path: path.child(name), part: Part::Stat, levels };
+                self.unread.extend(names.iter().map(|name| child(name)));
             }
             Ok(_) => return Err(ClientError::UnexpectedAnswer),
             Err(ErrorCode::NoNode) => {}
@@ -128,6 +183,13 @@ impl<'a> Walk<'a> {
             Err(code) => return Err(code.into()),
         }
         Ok(())
+    }
+
+    fn add_children(&mut self, parent: &ZnodePath, stat: &Stat, levels: usize) {
+        if levels > 0 && stat.num_children > 0 {
+            let part = Part::Children { after: None, count: page_items(stat) };
+            self.unread.push_back(Visit { path: parent.clone(), part, levels });
+        }
     }
 
     pub(super) fn is_done(&self) -> bool {
@@ -139,10 +201,37 @@ impl Visit {
     fn read(&self) -> Read {
         let path = (&self.path).into();
         match self.part {
-            Part::Data => Read::Get { path },
-            Part::Children { after } => Read::ChildrenPage { path, after, limit: Query::PAGE_ITEMS as u32 },
+            Part::Stat => Read::Exists { path },
+            Part::Data { .. } => Read::Get { path },
+            Part::Children { after, .. } => {
+                Read::ChildrenPage { path, after, limit: Query::PAGE_ITEMS as u32 }
+            }
         }
     }
+
+    /// Returns the expected bytes of the read and its result.
+    fn len(&self) -> usize {
+        let contents = match self.part {
+            Part::Stat => 0,
+            Part::Data { len } => len,
+            Part::Children { count, .. } => count * NAME_LEN,
+        };
+        self.path.as_str().len() + RESULT_LEN + contents
+    }
+}
+
+/// Returns how many names a page of this node's children has at most.
+fn page_items(stat: &Stat) -> usize {
+    usize::try_from(stat.num_children).unwrap_or(0).min(Query::PAGE_ITEMS)
+}
+
+/// Returns the window after a step in which `arrived` bytes `took` this long, so that the next step takes about the `allowed` time.
+fn next_window(window: usize, arrived: usize, took: Duration, allowed: Duration) -> usize {
+    let fits = arrived as u128 * allowed.as_micros() / took.as_micros().max(1);
+    let fits = usize::try_from(fits).unwrap_or(usize::MAX);
+    // A quick step that did not fill the window shows only the round trip, and is no reason to shrink.
+    let next = if took > allowed { fits } else { fits.min(arrived * MAX_GROWTH).max(window) };
+    next.clamp(MIN_WINDOW, MAX_WINDOW)
 }
 
 /// Returns the result of each read. A single read is sent by itself, so that no limit for multi-reads applies.
@@ -159,14 +248,5 @@ async fn read_together(
             ReadResult::Multi(results) if results.len() == visits.len() => Ok(results),
             _ => Err(ClientError::UnexpectedAnswer),
         },
-    }
-}
-
-/// Returns the bytes of the data or the names in a result.
-fn len_of(result: &ReadResult) -> usize {
-    match result {
-        ReadResult::Data { data: Some(data), .. } => data.len(),
-        ReadResult::ChildrenPage { names, .. } => names.iter().map(|name| name.len()).sum(),
-        _ => 0,
     }
 }

@@ -16,6 +16,7 @@ mod secrets;
 mod service;
 mod service_faults;
 mod settings;
+mod slow_links;
 mod support;
 mod surroundings;
 mod tokio_code;
