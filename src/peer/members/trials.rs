@@ -5,6 +5,10 @@
 //! editing `members`. In the first case the stored address is right, and in the second the given one.
 //!
 //! So a server tries both in turn, until the member answers. It stores nothing, and begins with the given address at each start.
+//!
+//! Only the given address can pass for good. An answer during a trial of the stored one proves little: the member may be about to
+//! move, or may have answered on a link to its other address. After such an answer, the same holds for the given address. So the server
+//! then keeps whichever address it has, until the member does not answer.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -27,11 +31,20 @@ pub(super) struct Trials(BTreeMap<ServerId, Trial>);
 #[derive(Clone, Copy, Debug)]
 enum Trial {
     New,
-    Running { of: Source, until: Time },
-    Passed(Source),
+    Running {
+        of: Source,
+        until: Time,
+    },
+    /// The member has answered during a trial of the stored address, so the trials never end.
+    Undecided {
+        of: Source,
+        until: Time,
+    },
+    /// The member has answered only during a trial of the given address.
+    Passed,
 }
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Source {
     Given,
     Stored,
@@ -62,30 +75,81 @@ impl Trials {
         sync_timeout: Duration,
         answers: impl Fn(ServerId) -> bool,
     ) -> bool {
-        let begin = |of, length| Trial::Running { of, until: now + sync_timeout.saturating_mul(length) };
+        let after = |length| now + sync_timeout.saturating_mul(length);
         let mut has_changed = false;
         for (server, trial) in &mut self.0 {
-            match *trial {
-                Trial::New => *trial = begin(Source::Given, TRIAL),
-                Trial::Running { until, .. } if now < until => {}
-                Trial::Running { of, .. } if answers(*server) => *trial = Trial::Passed(of),
-                Trial::Running { of, .. } => {
-                    *trial = match of {
-                        Source::Given => begin(Source::Stored, TRIAL),
-                        Source::Stored => begin(Source::Given, LONG_TRIAL),
-                    };
-                    has_changed = true;
+            let before = trial.source();
+            *trial = match *trial {
+                Trial::New => Trial::Running { of: Source::Given, until: after(TRIAL) },
+                Trial::Running { until, .. } | Trial::Undecided { until, .. } if now < until => continue,
+                Trial::Running { of, .. } => match (of, answers(*server)) {
+                    (Source::Given, true) => Trial::Passed,
+                    (Source::Given, false) => Trial::Running { of: Source::Stored, until: after(TRIAL) },
+                    (Source::Stored, true) => Trial::Undecided { of, until: after(TRIAL) },
+                    (Source::Stored, false) => Trial::Running { of: Source::Given, until: after(LONG_TRIAL) },
+                },
+                Trial::Undecided { of, .. } => {
+                    let of = if answers(*server) { of } else { of.other() };
+                    Trial::Undecided { of, until: after(TRIAL) }
                 }
-                Trial::Passed(_) => {}
-            }
+                Trial::Passed => continue,
+            };
+            has_changed |= trial.source() != before;
         }
         has_changed
     }
 
     pub(super) fn uses_stored_address(&self, server: ServerId) -> bool {
-        matches!(
-            self.0.get(&server),
-            Some(Trial::Running { of: Source::Stored, .. } | Trial::Passed(Source::Stored))
-        )
+        self.0.get(&server).is_some_and(|trial| trial.source() == Source::Stored)
+    }
+}
+
+impl Trial {
+    const fn source(self) -> Source {
+        match self {
+            Self::New | Self::Passed => Source::Given,
+            Self::Running { of, .. } | Self::Undecided { of, .. } => of,
+        }
+    }
+}
+
+impl Source {
+    const fn other(self) -> Self {
+        match self {
+            Self::Given => Self::Stored,
+            Self::Stored => Self::Given,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns the address in use after each trial, given whether the member has answered at its end.
+    fn sources<const N: usize>(answers: [bool; N]) -> [Source; N] {
+        let server = ServerId::new(3);
+        let (mut trials, mut now) = (Trials([(server, Trial::New)].into()), Time::ZERO);
+        let timeout = Duration::from_secs(1);
+        trials.advance(now, timeout, |_| false);
+        answers.map(|answers| {
+            now += timeout * LONG_TRIAL;
+            trials.advance(now, timeout, |_| answers);
+            trials.0[&server].source()
+        })
+    }
+
+    #[test]
+    fn given_address_stays_if_the_stored_one_has_never_answered() {
+        use Source::{Given, Stored};
+        assert_eq!(sources([true, false]), [Given, Given]);
+        assert_eq!(sources([false, false, true, false]), [Stored, Given, Given, Given]);
+    }
+
+    #[test]
+    fn neither_address_stays_once_the_stored_one_has_answered() {
+        use Source::{Given, Stored};
+        let answers = [false, true, true, false, true, false];
+        assert_eq!(sources(answers), [Stored, Stored, Stored, Given, Given, Stored]);
     }
 }

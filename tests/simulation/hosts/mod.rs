@@ -8,6 +8,7 @@ mod http_drain;
 mod interrupted_restore;
 mod machines;
 mod mistakes;
+mod moves;
 mod neighbours;
 mod previous_session;
 mod random_worlds;
