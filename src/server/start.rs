@@ -107,7 +107,13 @@ impl ServerBuilder {
 
     fn needs_runtime_of_host(&self) -> bool {
         // Paused time jumps to the next timer whenever the host waits for another thread, so each of its timeouts would expire.
-        self.has_parts_of_host() || is_time_paused() && check_runtime().is_ok()
+        // But it also jumps while a replica waits for a socket, so replicas on that runtime would never find each other.
+        self.has_parts_of_host()
+            || !self.expects_other_replicas() && is_time_paused() && check_runtime().is_ok()
+    }
+
+    fn expects_other_replicas(&self) -> bool {
+        self.seeds.is_some() && self.voters.is_none_or(|voters| voters > 1)
     }
 
     /// Returns whether the server uses code of the host that may need the host's runtime.

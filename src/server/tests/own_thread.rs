@@ -4,11 +4,12 @@ use std::thread;
 
 use futures::channel::mpsc;
 use futures::executor::block_on;
+use futures::future::{Either, select};
 use futures::{FutureExt as _, StreamExt as _};
 use tokio::runtime::{Builder, Runtime};
 
 use super::*;
-use crate::node::Monitor;
+use crate::node::{Clock as _, Monitor};
 use crate::peer::{Input, Output, Status};
 use crate::types::Now;
 
@@ -70,6 +71,26 @@ fn server_ends_with_the_runtime_of_its_host_and_frees_its_port() {
     drop(host);
     assert_ne!(block_on(server.stopped()), StopReason::Requested);
     TcpListener::bind(address).unwrap();
+}
+
+#[test]
+fn replicas_with_seeds_find_each_other_in_paused_time() {
+    let (dir, addresses) = (Dir::new("paused-replicas"), [(); 3].map(|()| free_address()));
+    let start = |(number, address)| {
+        Server::builder(dir.0.join(format!("{number}"))).address(address).seeds(&addresses).start()
+    };
+    let write = async {
+        let servers = try_join_all(addresses.iter().enumerate().map(start)).await.unwrap();
+        let client = servers[0].client().unwrap();
+        client.put("/a", "").await.unwrap();
+        tokio::time::sleep(Duration::from_secs(24 * 3_600)).await;
+        client.put("/a", "").await.unwrap();
+    };
+    let real = crate::node::SystemClock::new().unwrap();
+    let too_late = real.sleep_until(Time::ZERO + Duration::from_secs(60));
+    let paused = Builder::new_current_thread().enable_all().start_paused(true).build().unwrap();
+    let ended = paused.block_on(select(Box::pin(write), too_late));
+    assert!(matches!(ended, Either::Left(_)), "the replicas accept no write");
 }
 
 #[tokio::test]
