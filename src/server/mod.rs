@@ -7,6 +7,7 @@ mod error;
 mod monitors;
 mod replicas;
 mod session_files;
+mod shared_session;
 mod start;
 #[cfg(test)]
 mod tests;
@@ -19,12 +20,12 @@ use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use parking_lot::Mutex;
-use tokio::runtime::{EnterGuard, Handle};
+use tokio::runtime::Handle;
 use tokio::sync::watch;
 
 use self::closing::Closing;
 use self::replicas::Replica;
+use self::shared_session::SharedSession;
 use crate::client::{Client, ClientDriver, ClientError, ClientOptions};
 use crate::node::Node;
 use crate::platform::{Platform, QuorumThread, run_on};
@@ -72,8 +73,7 @@ pub struct Server {
     accepting: Option<Task>,
     client_tls: Option<Arc<ClientTls>>,
     client_options: ClientOptions,
-    /// `None` until its first use.
-    shared_client: Mutex<Option<Client>>,
+    shared_session: SharedSession,
     /// Set once the server has released its directory and its port.
     ended: watch::Receiver<Option<StopReason>>,
     dir: PathBuf,
@@ -98,6 +98,8 @@ impl Server {
     /// All callers share one session, which is replaced once it has ended. While the session is live, this only clones a handle.
     /// Without a quorum it waits, so put a deadline around the whole request. Cancel-safe.
     ///
+    /// Callers may be on different tokio runtimes. The session lives while any of those runs.
+    ///
     /// No write is repeated in a new session. A call that is under way at the expiry fails with
     /// [`SessionExpired`](ClientError::SessionExpired), and may have been executed. Locks, watches, ephemeral nodes and
     /// credentials end with their session, so use [`coordinate`](Self::coordinate) for those. Do not give this client to a
@@ -108,11 +110,8 @@ impl Server {
     /// Returns an error if the server has stopped, and the errors of [`client`](Self::client).
     pub async fn shared_client(&self) -> Result<Client, ClientError> {
         loop {
-            // A session that only may have expired is kept. Otherwise its late writes could overtake those of the next one.
-            let client = match &mut *self.shared_client.lock() {
-                Some(client) if !client.is_closing() => client.clone(),
-                ended => ended.insert(self.client()?).clone(),
-            };
+            let open = || new_client(&self.node, self.client_options.clone());
+            let client = self.shared_session.client(self.runtime(), open)?;
             match confirm_session(&client).await {
                 Ok(()) => return Ok(client),
                 Err(ClientError::SessionExpired | ClientError::Closed) => {}
@@ -138,20 +137,22 @@ impl Server {
     ///
     /// Returns an error if an option is invalid, or there is no tokio runtime.
     pub fn client_with(&self, options: ClientOptions) -> Result<Client, ClientError> {
-        let _entered = self.enter_runtime();
-        start_client(&self.node, options)
+        let (client, driver) = new_client(&self.node, options)?;
+        self.runtime()?.spawn(driver);
+        Ok(client)
     }
 
     /// Like [`client`](Self::client). With `end_previous_session`, the session gets a file.
     fn coordinating_client(&self) -> Result<Client, ClientError> {
         let Some(files) = &self.closing.session_files else { return self.client() };
-        let _entered = self.enter_runtime();
-        start_client_in(&self.node, self.client_options.clone(), |driver| files.clone().drive(driver))
+        let (client, driver) = new_client(&self.node, self.client_options.clone())?;
+        self.runtime()?.spawn(files.clone().drive(driver));
+        Ok(client)
     }
 
-    /// Enters the runtime of the start, unless the caller has one.
-    fn enter_runtime(&self) -> Option<EnterGuard<'_>> {
-        if Handle::try_current().is_ok() { None } else { self.host.as_ref().map(Handle::enter) }
+    /// Returns the caller's runtime, or else that of the start.
+    fn runtime(&self) -> Result<Handle, ClientError> {
+        Handle::try_current().ok().or_else(|| self.host.clone()).ok_or(ClientError::NoRuntime)
     }
 
     /// Runs `work` with a new client, and again with another one each time the session expires; see
@@ -340,19 +341,16 @@ impl fmt::Debug for Server {
 
 /// Starts a client that does not keep `node` running.
 fn start_client(node: &Node, options: ClientOptions) -> Result<Client, ClientError> {
-    start_client_in(node, options, |driver| driver)
+    let (client, driver) = new_client(node, options)?;
+    Handle::try_current().map_err(|_| ClientError::NoRuntime)?.spawn(driver);
+    Ok(client)
 }
 
-/// Like [`start_client`], with a `task` that runs the driver.
-fn start_client_in<F: Future<Output = ()> + Send + 'static>(
-    node: &Node,
-    options: ClientOptions,
-    task: impl FnOnce(ClientDriver) -> F,
-) -> Result<Client, ClientError> {
+/// Like [`start_client`], but leaves it to the caller to run the driver.
+fn new_client(node: &Node, options: ClientOptions) -> Result<(Client, ClientDriver), ClientError> {
     let (client, driver) = Client::new([node], node.clock(), options)?;
     client.report_to(node.host_state());
-    Handle::try_current().map_err(|_| ClientError::NoRuntime)?.spawn(task(driver));
-    Ok(client)
+    Ok((client, driver))
 }
 
 /// Waits until the client's session is known to be live.

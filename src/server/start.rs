@@ -15,6 +15,7 @@ use tokio::sync::watch;
 
 use super::closing::Closing;
 use super::replicas::{self, Joined, Replica};
+use super::shared_session::SharedSession;
 use super::visitors::Visitors;
 use super::{ReplicaError, Server, ServerBuilder, StartError, StopReason, dropped, monitors};
 use crate::consensus::Founders;
@@ -274,7 +275,7 @@ impl Start {
             accepting: None,
             client_tls,
             client_options,
-            shared_client: parking_lot::Mutex::default(),
+            shared_session: SharedSession::default(),
             ended,
             dir,
             closing,

@@ -4,6 +4,7 @@ mod hung_host;
 mod own_thread;
 #[cfg(target_os = "linux")]
 mod session_files;
+mod shared_session;
 
 use std::fs;
 use std::net::TcpListener;

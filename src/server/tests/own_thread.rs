@@ -14,7 +14,7 @@ use crate::peer::{Input, Output, Status};
 use crate::types::Now;
 
 /// Returns a runtime that runs only during `block_on`.
-fn host() -> Runtime {
+pub(super) fn host() -> Runtime {
     Builder::new_current_thread().enable_all().build().unwrap()
 }
 
