@@ -1,12 +1,14 @@
 use std::cmp::Reverse;
 use std::time::Duration;
 
+use hashbrown::HashMap;
 use parking_lot::Mutex;
 use quorate::client::{Client, ClientError, ClientOptions};
 use quorate::node::{Node, NodeStopped};
 use quorate::recipes::{RecipeError, survey};
 use quorate::types::{ErrorCode, Read, ReadResult, RequestPath, Time};
 use serde_json::{Value, json};
+use tokio::runtime::{self, Handle};
 use tokio::time::timeout;
 
 use crate::json;
@@ -27,8 +29,8 @@ const MAX_DATA_LEN: usize = 16 << 10;
 /// for the admin page or for a backup, and closes the session when it is idle.
 #[derive(Default)]
 pub(crate) struct Browser {
-    /// The client, and when it was last used.
-    client: Mutex<Option<(Client, Time)>>,
+    /// The client of each calling runtime, and when it was last used. A client stalls while its runtime is idle, so they share none.
+    clients: Mutex<HashMap<runtime::Id, (Client, Time)>>,
 }
 
 /// Why a node cannot be shown.
@@ -51,12 +53,12 @@ impl From<NodeStopped> for BrowseError {
 
 impl Browser {
     pub(crate) fn close(&self) {
-        *self.client.lock() = None;
+        self.clients.lock().clear();
     }
 
-    /// Closes the session if it was not used for [`IDLE_TIMEOUT`].
+    /// Closes the sessions that were not used for [`IDLE_TIMEOUT`].
     pub(crate) fn close_if_idle(&self, now: Time) {
-        self.client.lock().take_if(|(_, last_used)| now.since(*last_used) > IDLE_TIMEOUT);
+        self.clients.lock().retain(|_, (_, last_used)| now.since(*last_used) <= IDLE_TIMEOUT);
     }
 
     /// Returns a node as JSON: stat, ACL, data, and up to [`MAX_CHILDREN`] names of children.
@@ -108,17 +110,17 @@ impl Browser {
     }
 
     fn client(&self, node: &Node) -> Result<Client, BrowseError> {
-        let mut session = self.client.lock();
-        let now = node.clock().now().time;
-        if let Some((client, last_used)) = session.as_mut() {
+        let mut clients = self.clients.lock();
+        let (runtime, now) = (Handle::current(), node.clock().now().time);
+        if let Some((client, last_used)) = clients.get_mut(&runtime.id()) {
             *last_used = now;
             return Ok(client.clone());
         }
         // The seed is only for the jitter of retries, which does not matter within a process.
         let (client, driver) = Client::new([node], node.clock(), ClientOptions::new([0; 32]))
             .map_err(|error| BrowseError::Unavailable(error.to_string()))?;
-        tokio::spawn(driver);
-        *session = Some((client.clone(), now));
+        runtime.spawn(driver);
+        clients.insert(runtime.id(), (client.clone(), now));
         Ok(client)
     }
 }

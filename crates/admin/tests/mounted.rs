@@ -93,6 +93,16 @@ async fn page_works_below_a_prefix_and_shows_only_public_nodes() {
     assert_eq!((ask(&admin, "POST", "/metrics").await.0, ask(&admin, "GET", "/other").await.0), (405, 404));
 }
 
+#[test]
+fn page_shows_nodes_although_the_runtime_of_an_earlier_request_is_idle() {
+    let runtime = || tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    let (admin, first, second) = (AdminService::new(), runtime(), runtime());
+    let _server = first.block_on(builder(&admin, 1).own_thread(true).start()).unwrap();
+    for runtime in [&first, &second] {
+        assert_eq!(runtime.block_on(ask(&admin, "GET", "/api/tree?path=/")).0, 200);
+    }
+}
+
 #[derive(Clone, Default, serde::Serialize, serde::Deserialize)]
 struct Idle;
 
