@@ -11,7 +11,7 @@ use super::connector::Protection;
 use super::serve::WAITING_KIB;
 use super::server_list::ServerList;
 use super::{ClientCertificates, ConnectError, Servers};
-use crate::client::{Client, ClientOptions};
+use crate::client::{Client, ClientError, ClientOptions};
 use crate::platform;
 use crate::transport::links::StreamNetwork;
 use crate::transport::links::secret::CallerSide;
@@ -170,12 +170,20 @@ impl ClientBuilder {
             clock: platform::current().clock().map_err(|error| system(&error))?,
             runtime: Handle::try_current().map_err(|error| system(&error))?,
         };
-        let (client, session) = list.start_client(root)?;
-        tokio::select! {
-            biased;
-            connected = client.connected() => { connected?; }
-            error = list.attempts.all_failed(list.given.len()) => return Err(error),
-        }
+        let (client, session) = loop {
+            let (client, session) = list.start_client(root.clone())?;
+            let connected = tokio::select! {
+                biased;
+                connected = client.connected() => connected,
+                error = list.attempts.all_failed(list.given.len()) => return Err(error),
+            };
+            match connected {
+                Ok(_) => break (client, session),
+                // The process was paused. Nobody has used the session, so another one does as well.
+                Err(ClientError::SessionExpired) => {}
+                Err(error) => return Err(error.into()),
+            }
+        };
         if options.learn_servers {
             list.runtime.spawn(select(session, Box::pin(list.clone().learn(sender))).map(drop));
             // Wait until the member list has been read once. The wait is limited, because the servers may refuse a

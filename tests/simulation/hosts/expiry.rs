@@ -2,12 +2,13 @@
 
 use std::future::pending;
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures::FutureExt as _;
 use futures::channel::oneshot;
 use quorate::client::ClientError;
 use quorate::peer::EnsembleProblem;
-use quorate::recipes::Config;
+use quorate::recipes::{Config, across_sessions};
 use quorate::remote::{ClientBuilder, ConnectError};
 use quorate::service::BoxError;
 use quorate::{Client, Server};
@@ -94,6 +95,26 @@ fn remote_worker_replaces_an_expired_session() {
         worker.exited().await;
         assert_eq!(admin.get("/key").await.unwrap().bytes(), "new");
     });
+}
+
+#[test]
+fn worker_gets_a_session_although_it_is_paused_while_it_connects() {
+    for steps in 0..12 {
+        quorate_sim::check(0..1, async |world: World| {
+            let observer = world.client();
+            let first_write = observer.exists("/alive").watch().await.unwrap().watch;
+            let worker = world.host("worker", async |_| {
+                let work = |client: Client| client.put("/alive", "").into_future();
+                across_sessions(|| Client::connect("quorum:2181"), work).await??;
+                Ok::<_, BoxError>(())
+            });
+            world.sleep(Duration::from_micros(300) * steps).await;
+            worker.pause();
+            world.sleep(seconds(15)).await;
+            worker.resume();
+            assert!(matches!(world.timeout(seconds(5), first_write).await, Some(Ok(_))));
+        });
+    }
 }
 
 #[test]
