@@ -12,11 +12,11 @@ use super::{Guard, RecipeError};
 ///
 /// The lock is not re-entrant: a client that holds it and acquires it again waits for itself.
 ///
-/// It counts as a writer of an [`RwLock`](super::RwLock) at the same path, except against its own session. Avoid taking both in
-/// one session, also from different tasks. Such a session does not block itself, but:
+/// It counts as a writer of an [`RwLock`](super::RwLock) at the same path, except against its own session. Still, use one
+/// recipe for each path. A session that takes both, also from different tasks, does not block itself, but:
 ///
 /// - Its second guard excludes the other recipe only as long as its first guard is held.
-/// - It overtakes those that wait for its first guard. Several busy sessions of this kind can starve the others.
+/// - It overtakes those that wait for its first guard. Two busy sessions of this kind can starve a reader.
 /// - Readers that each ask for the `Lock` get it in turn, while all keep reading.
 ///
 /// It can be shared with processes that use Curator's `InterProcessMutex` at the same path, or kazoo's `Lock` with
