@@ -63,19 +63,42 @@ impl Leader {
             }
             None => !join.may_have_lost_data || !self.quorum.is_voter(from),
         };
-        let learner = LearnerLink::new(link, core.now, join, self.round, is_known);
+        let mut learner = LearnerLink::new(link, core.now, join, self.round, is_known);
+        let is_new = self.opened_links.insert(from, id);
+        if !is_new {
+            learner.phase = SyncPhase::Unconfirmed { since: self.round };
+        }
         self.remove_learner(from);
         self.learners.insert(from, learner);
-        match self.stage {
-            LeaderStage::Discovering => self.choose_epoch(core)?,
-            LeaderStage::Promising { .. } => {}
-            LeaderStage::Gathering { epoch }
-            | LeaderStage::Synchronising { epoch, .. }
-            | LeaderStage::Established { epoch } => {
-                self.send_leader_info(core, from, epoch);
-            }
+        if !is_new {
+            self.send_heartbeats(core);
+        } else if let Some(epoch) = self.stage.epoch() {
+            self.send_leader_info(core, from, epoch);
         }
-        Ok(())
+        self.choose_epoch(core)
+    }
+
+    /// Handles a message on a link whose Join may be [a copy](super::opened_links). `since` is the last heartbeat round before
+    /// that Join. Only an answer to a later round is certain to be no copy.
+    pub(super) fn confirm_link(&mut self, core: &mut Core, from: ServerId, since: u64, body: &Body) {
+        match *body {
+            Body::Pong { round, received: 0 } if since < round && round <= self.round => {
+                if let Some(learner) = self.learners.get_mut(&from) {
+                    learner.phase = SyncPhase::Joined;
+                    learner.heard = core.now;
+                }
+                if let Some(epoch) = self.stage.epoch() {
+                    self.send_leader_info(core, from, epoch);
+                }
+            }
+            Body::Pong { round, .. } if since < round => {
+                self.drop_learner(core, from, "the learner's link has ended before");
+            }
+            Body::Reset => {
+                self.remove_learner(from);
+            }
+            _ => {}
+        }
     }
 
     /// Returns whether a learner helps to found an ensemble from this leader's copy. Such a learner has no data of an
@@ -135,7 +158,8 @@ impl Leader {
     pub(super) fn announce_epoch(&mut self, core: &mut Core, epoch: Epoch) {
         self.stage = LeaderStage::Gathering { epoch };
         self.progress = core.now;
-        let servers: Vec<_> = self.learners.keys().copied().collect();
+        let joined = self.learners.iter().filter(|(_, learner)| matches!(learner.phase, SyncPhase::Joined));
+        let servers: Vec<_> = joined.map(|(server, _)| *server).collect();
         for server in servers {
             self.send_leader_info(core, server, epoch);
         }

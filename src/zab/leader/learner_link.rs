@@ -98,6 +98,11 @@ pub(super) struct LearnerLink {
 /// How far the synchronisation of a learner has come.
 #[derive(Clone, Hash, Debug)]
 pub(super) enum SyncPhase {
+    /// A Join has arrived that may be [a copy](super::opened_links). The leader waits for the answer to a heartbeat.
+    Unconfirmed {
+        /// The last heartbeat round before the Join.
+        since: u64,
+    },
     /// The learner sent Join.
     Joined,
     /// The leader sent LEADERINFO.
@@ -204,7 +209,7 @@ impl LearnerLink {
 
     /// Returns whether the learner has answered the announcement of the epoch, and reported its history.
     pub(super) const fn has_reported(&self) -> bool {
-        !matches!(self.phase, SyncPhase::Joined | SyncPhase::Informed)
+        !matches!(self.phase, SyncPhase::Unconfirmed { .. } | SyncPhase::Joined | SyncPhase::Informed)
     }
 
     /// Returns whether the learner's promise arrived by the end of heartbeat round `round`, and the learner has
@@ -350,7 +355,10 @@ impl LearnerLink {
     /// Returns whether the learner owes an answer: it has not acknowledged everything that was sent to it.
     pub(super) fn owes_answer(&self) -> bool {
         match self.phase {
-            SyncPhase::Joined | SyncPhase::Waiting { .. } | SyncPhase::Conflicting { .. } => false,
+            SyncPhase::Unconfirmed { .. }
+            | SyncPhase::Joined
+            | SyncPhase::Waiting { .. }
+            | SyncPhase::Conflicting { .. } => false,
             SyncPhase::Informed | SyncPhase::Snapshot(_) => true,
             SyncPhase::Streaming(_) => !self.acked_new_leader || !self.in_flight.is_empty(),
         }

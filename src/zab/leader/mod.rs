@@ -4,6 +4,7 @@ mod broadcast;
 mod conflict;
 mod discovery;
 mod learner_link;
+mod opened_links;
 mod progress;
 mod restored_disks;
 mod synchronise;
@@ -24,6 +25,7 @@ use super::output::{
 };
 
 use self::learner_link::{LearnerLink, SyncPhase};
+use self::opened_links::OpenedLinks;
 use self::progress::Attendance;
 
 /// A leader, or a server that bids for leadership.
@@ -44,6 +46,7 @@ pub(super) struct Leader {
     /// The leader then sends the final membership to the learners that still have an earlier one.
     completion: Option<Ticket>,
     learners: BTreeMap<ServerId, LearnerLink>,
+    opened_links: OpenedLinks,
     /// An entry for each member that has joined. It stays after the member's link is dropped.
     attendance: BTreeMap<ServerId, Attendance>,
     /// Whether no quorum has made progress between the last two heartbeats.
@@ -55,7 +58,8 @@ pub(super) struct Leader {
     /// not extended.
     lacks_quorum_since: Option<Time>,
     next_tick: Time,
-    /// The round of the last heartbeat. Each heartbeat increments it.
+    /// The round of the last heartbeat. Each heartbeat increments it. It starts at a random number, because a link
+    /// can outlast a bid, and an answer to a heartbeat of that bid must not confirm this one.
     round: u64,
     /// The latest leadership confirmation requested since the last heartbeat.
     requested: Option<Confirmation>,
@@ -97,21 +101,23 @@ enum LeaderStage {
 impl Leader {
     pub(super) fn new(core: &mut Core) -> Self {
         (core.successor, core.lost) = (None, None);
+        let leadership = LeadershipId::new(core.rng.next_u64());
         Self {
             stage: LeaderStage::Discovering,
             serves: false,
-            leadership: LeadershipId::new(core.rng.next_u64()),
+            leadership,
             from_copy: None,
             quorum: core.quorum.clone(),
             change: None,
             completion: None,
             learners: BTreeMap::new(),
+            opened_links: OpenedLinks::default(),
             attendance: BTreeMap::new(),
             misses_quorum: false,
             progress: core.now,
             lacks_quorum_since: None,
             next_tick: core.now + core.config.heartbeat,
-            round: 0,
+            round: leadership.number() >> 32,
             requested: None,
             pending_confirmations: VecDeque::new(),
             last_read_for: None,
@@ -138,6 +144,10 @@ impl Leader {
             self.answer_unknown_link(core, from, id, sequence, &body);
             return Ok(());
         };
+        if let SyncPhase::Unconfirmed { since } = learner.phase {
+            self.confirm_link(core, from, since, &body);
+            return Ok(());
+        }
         if sequence > 0 {
             match learner.link.admit(sequence) {
                 Admission::Accept => {}
@@ -419,7 +429,8 @@ impl Leader {
             SyncPhase::Streaming(sent) => Some(*sent),
             // The learner is joining the next epoch, and will continue after its last acknowledged entry.
             _ if learner.serves => Some(learner.acked),
-            SyncPhase::Joined
+            SyncPhase::Unconfirmed { .. }
+            | SyncPhase::Joined
             | SyncPhase::Informed
             | SyncPhase::Waiting { .. }
             | SyncPhase::Conflicting { .. } => None,

@@ -157,7 +157,10 @@ impl Leader {
         if self.serves {
             return None;
         }
-        let is_informed = |learner: &LearnerLink| learner.has_reported() || !learner.link.has_in_flight();
+        let is_informed = |learner: &LearnerLink| match learner.phase {
+            SyncPhase::Unconfirmed { .. } => false,
+            _ => learner.has_reported() || !learner.link.has_in_flight(),
+        };
         let has_answered = match self.stage {
             LeaderStage::Discovering | LeaderStage::Promising { .. } => false,
             LeaderStage::Gathering { .. } => {
