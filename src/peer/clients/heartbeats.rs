@@ -22,7 +22,7 @@ const MAX_SESSIONS: usize = 100_000;
 const SENDS_PER_TICK: u32 = 10;
 
 /// Heartbeats that wait for the leader.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct Heartbeats {
     /// The clients that sent them. Some may have disconnected.
     clients: BTreeSet<ClientId>,
@@ -30,7 +30,8 @@ pub(super) struct Heartbeats {
     has_new: bool,
     /// The earliest time for the next message to the leader.
     next_send: Time,
-    /// The number of the last round. Each message to the leader starts a new round.
+    /// The number of the last round. Each message to the leader starts a new round. It starts at a random number, because
+    /// the leader can send this process an acknowledgement that was meant for the one before.
     round: u64,
 }
 
@@ -43,6 +44,10 @@ pub(super) struct PendingHeartbeat {
 }
 
 impl Heartbeats {
+    pub(super) const fn after_round(round: u64) -> Self {
+        Self { clients: BTreeSet::new(), has_new: false, next_send: Time::ZERO, round }
+    }
+
     /// Drops all heartbeats, because all clients were disconnected.
     pub(super) fn clear(&mut self) {
         self.clients.clear();
@@ -92,6 +97,9 @@ impl Clients {
     /// Answers the heartbeats of all rounds that the leader has acknowledged. Clients whose sessions have ended get no
     /// answer: they are disconnected once this server has applied the transaction that ends the session.
     pub(in crate::peer) fn answer_heartbeats(&mut self, core: &mut Core, ack: &HeartbeatAck) {
+        if ack.round > self.heartbeats.round {
+            return;
+        }
         if let Some(pending) = &mut self.pending_events {
             // A reply contains the applied zxid, so it must not be sent before the pending watch events of that zxid.
             if pending.heartbeat_ack.as_ref().is_none_or(|known| known.round < ack.round) {

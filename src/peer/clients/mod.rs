@@ -54,6 +54,7 @@ impl Clients {
         let limits = &core.config.limits;
         let mut recent = RecentChanges::new(limits.remembered_changes);
         recent.reset(core.state.applied);
+        let first_number = core.rng.next_u64() >> 1;
         Self {
             table: ClientTable::default(),
             watches: Watches::new(),
@@ -63,8 +64,8 @@ impl Clients {
             watch_load: WatchLoad::default(),
             backlog: Backlog::new(core),
             expensive: ExpensiveInFlight::default(),
-            heartbeats: Heartbeats::default(),
-            read_indexes: ReadIndexes::new(&mut core.rng),
+            heartbeats: Heartbeats::after_round(first_number),
+            read_indexes: ReadIndexes::after_token(first_number),
         }
     }
 

@@ -1,6 +1,6 @@
 use std::collections::BTreeMap;
 
-use crate::types::{ClientId, SeededRng};
+use crate::types::ClientId;
 
 use super::Clients;
 
@@ -16,8 +16,8 @@ pub(super) struct ReadIndexes {
 }
 
 impl ReadIndexes {
-    pub(super) fn new(rng: &mut SeededRng) -> Self {
-        Self { waiting: BTreeMap::new(), open_token: None, next_token: rng.next_u64() >> 1 }
+    pub(super) const fn after_token(token: u64) -> Self {
+        Self { waiting: BTreeMap::new(), open_token: None, next_token: token }
     }
 
     pub(super) fn add(&mut self, client: ClientId, number: u64) {

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use super::cluster::{Cluster, create, set, sid, write};
+use crate::peer::leader_messages::HeartbeatAck;
 use crate::peer::{Answer, CloseReason, PeerEvent, Request};
 use crate::types::{
     ClientId, CreateMode, ErrorCode, NumberedRequest, Password, RequestId, Time, Write, WriteResult, Zxid,
@@ -504,6 +505,24 @@ fn heartbeat_of_an_expired_session_is_not_answered() {
         assert_eq!(cluster.clients[&late].closed, Some(CloseReason::Expired));
         assert!(!cluster.clients[&late].replies.contains_key(&heartbeat));
     }
+}
+
+#[test]
+fn acknowledgement_for_an_earlier_process_answers_no_heartbeat() {
+    let mut cluster = Cluster::running(3);
+    let leader = cluster.leader().unwrap();
+    let follower = [1, 2, 3].map(sid).into_iter().find(|server| *server != leader).unwrap();
+    let client = cluster.connect(follower);
+    cluster.isolate(follower);
+    let heartbeat = cluster.send(client, Request::Heartbeat);
+    cluster.run_for(Duration::from_millis(50));
+    for round in [1, 1_000, u64::MAX] {
+        cluster.peer_mut(follower).answer_heartbeats(&HeartbeatAck { round, ended: Vec::new() });
+    }
+    cluster.send(client, Request::Ping);
+    cluster.run_for(Duration::from_millis(50));
+    assert_eq!(cluster.clients[&client].closed, None);
+    assert!(!cluster.clients[&client].replies.contains_key(&heartbeat));
 }
 
 #[test]
