@@ -97,6 +97,8 @@ impl World {
             Fault::Reset(a, b) => network.reset(a, b),
             Fault::Link(from, to, faults) => network.set_faults(from, to, faults),
             Fault::Impair(from, to, impairment) => network.impair(from, to, impairment),
+            Fault::Record(server) => network.record(server),
+            Fault::Replay(server) => network.replay(server),
             Fault::DropRate(rate) => self.change_links(|faults| faults.drop = rate),
             Fault::DuplicateRate(rate) => self.change_links(|faults| faults.duplicate = rate),
             Fault::Reorder(rate) => self.change_links(|faults| faults.reorder = rate),

@@ -129,6 +129,11 @@ pub enum Fault {
     Recover(ServerId, u32),
     /// Lets the direction from the first server to the second half work, until [`Repair`](Self::Repair).
     Impair(ServerId, ServerId, Impairment),
+    /// Records the next thousand frames that the server sends, also across its restarts, in place of an earlier recording.
+    Record(ServerId),
+    /// Delivers the [recorded](Self::Record) frames of the server once more, in their order, as a bus can. They pass all faults
+    /// of a link but a partition.
+    Replay(ServerId),
 }
 
 /// What a client uses in [`Fault::Contend`].
@@ -192,6 +197,8 @@ impl Fault {
             | Self::Format(a)
             | Self::Backup(a)
             | Self::Recover(a, _)
+            | Self::Record(a)
+            | Self::Replay(a)
             | Self::RepairDisk(a) => (Some(a), None),
             Self::DropRate(_)
             | Self::DuplicateRate(_)
@@ -237,6 +244,7 @@ impl Fault {
                 | Self::Reset(..)
                 | Self::Link(..)
                 | Self::Impair(..)
+                | Self::Replay(_)
                 | Self::Pause(_)
                 | Self::Resume(_)
                 | Self::ClockJump(..)

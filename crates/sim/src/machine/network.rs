@@ -17,6 +17,12 @@ use crate::{Actor, Executor, FrameFault, Impairment, LinkFaults, Trace};
 /// The maximum number of frames in a server's inbox. Further frames are dropped.
 const INBOX_FRAMES: usize = 100_000;
 
+/// The maximum number of frames in a recording.
+const RECORDED_FRAMES: usize = 1_000;
+
+/// The longest pause between two frames of a replay. Shorter pauses are kept, so that an answer still follows its question.
+const REPLAY_PAUSE: Duration = Duration::from_millis(10);
+
 /// The simulated network between the servers of a world. Random faults depend on the seed of the world. A clone is another handle to the
 /// same network.
 #[derive(Clone)]
@@ -39,6 +45,7 @@ impl Network {
             counters: NetworkCounters::default(),
             planned_fault: None,
             muted: None,
+            recordings: BTreeMap::new(),
         };
         Self { executor, trace, state: Arc::new(Mutex::new(state)) }
     }
@@ -79,6 +86,24 @@ impl Network {
     /// Lets the direction from one server to another half work, until it is [repaired](Self::repair).
     pub(crate) fn impair(&self, from: ServerId, to: ServerId, impairment: Impairment) {
         self.state.lock().link(from, to).impairment = Some(impairment);
+    }
+
+    /// Begins to record the frames that a server sends.
+    pub(crate) fn record(&self, server: ServerId) {
+        self.state.lock().recordings.insert(server, Vec::new());
+    }
+
+    /// Delivers the recorded frames of a server again.
+    pub(crate) fn replay(&self, server: ServerId) {
+        let recording = self.state.lock().recordings.get(&server).cloned().unwrap_or_default();
+        let mut due = self.executor.now();
+        let mut previous = None;
+        for (sent, frame) in recording {
+            due += sent.since(previous.unwrap_or(sent)).min(REPLAY_PAUSE);
+            previous = Some(sent);
+            let network = self.clone();
+            self.executor.at(due, move || network.arrive_again(frame));
+        }
     }
 
     /// Holds all frames that one server sends to another, until [`release`](Self::release).
@@ -200,11 +225,16 @@ impl Network {
             state.counters.dropped += 1;
             return;
         }
+        let frame = Frame { from, to, lane, bytes, hash, receiver, generation };
+        if let Some(recording) = state.recordings.get_mut(&from)
+            && recording.len() < RECORDED_FRAMES
+        {
+            recording.push((self.executor.now(), frame.clone()));
+        }
         let repeated = faults.duplicate.draw(&mut state.rng) || fault == Some(FrameFault::Duplicate);
         let copies = if repeated { 2 } else { 1 };
         state.counters.duplicated += copies - 1;
-        for _ in 0..copies {
-            let frame = Frame { from, to, lane, bytes: bytes.clone(), hash, receiver, generation };
+        for frame in std::iter::repeat_n(frame, copies as usize) {
             let link = state.link(from, to);
             if link.hold {
                 link.held.push(frame);
@@ -240,6 +270,17 @@ impl Network {
         counters.in_flight += 1;
         let network = self.clone();
         self.executor.at(arrives, move || network.arrive(frame));
+    }
+
+    /// Lets an old frame arrive as if it had just been sent.
+    fn arrive_again(&self, frame: Frame) {
+        let mut state = self.state.lock();
+        let receiver = state.inboxes.get(&frame.to).map_or(0, |inbox| inbox.incarnation);
+        let Link { cut: false, generation, .. } = *state.link(frame.from, frame.to) else { return };
+        state.counters.duplicated += 1;
+        state.counters.in_flight += 1;
+        drop(state);
+        self.arrive(Frame { receiver, generation, ..frame });
     }
 
     fn arrive(&self, frame: Frame) {
@@ -360,6 +401,7 @@ enum Fate {
     Overflowed,
 }
 
+#[derive(Clone)]
 struct Frame {
     from: ServerId,
     to: ServerId,
@@ -428,6 +470,8 @@ struct NetworkState {
     /// The server id and incarnation of a process that a planned fault is about to crash. Any further frames that it
     /// sends are dropped.
     muted: Option<(ServerId, u64)>,
+    /// The frames that each recorded server has sent, with their times.
+    recordings: BTreeMap<ServerId, Vec<(Time, Frame)>>,
 }
 
 /// A fault that is planned for one frame.

@@ -200,6 +200,8 @@ pub(crate) fn describe_fault(fault: &Fault) -> String {
         Fault::Backup(a) => format!("S{a} is backed up"),
         Fault::Restore(a, b, _) => format!("the last backup of S{b} is restored on S{a}"),
         Fault::Recover(a, _) => format!("S{a} is recovered as a survivor"),
+        Fault::Record(a) => format!("the network records the messages of S{a}"),
+        Fault::Replay(a) => format!("the recorded messages of S{a} arrive again"),
         Fault::Release(..)
         | Fault::Repair(..)
         | Fault::Restart(..)

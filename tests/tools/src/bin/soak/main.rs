@@ -4,6 +4,7 @@
 mod evidence;
 mod links;
 mod options;
+mod replays;
 mod totals;
 mod units;
 
@@ -49,7 +50,8 @@ fn main() -> ExitCode {
                     if options.seeds.is_some_and(|seeds| index >= seeds) {
                         break;
                     }
-                    let case = planned.clone().unwrap_or_else(|| swarm.case(options.first + index));
+                    let case =
+                        planned.clone().unwrap_or_else(|| replays::add(swarm.case(options.first + index)));
                     if options.stress.is_some() && case.stress != options.stress {
                         continue;
                     }
