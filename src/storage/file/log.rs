@@ -106,11 +106,20 @@ impl Log {
             }
         }
         self.append(entries)?;
-        let unsaved = (!self.is_commit_saved).then(|| self.control.clone());
+        let unsaved = (!self.is_commit_saved || self.is_floor_behind()).then(|| self.control.clone());
         if let Some(control) = new_control.or(unsaved) {
             self.write_control(control)?;
         }
         Ok(purge)
+    }
+
+    /// Returns whether nothing would show the loss of the newest segment: it has entries, the floor does not reach into it, and it is
+    /// not the only one.
+    fn is_floor_behind(&self) -> bool {
+        match self.index.lock().segments.as_slice() {
+            [_, .., newest] => self.control.floor <= newest.start && newest.start < self.tip,
+            _ => false,
+        }
     }
 
     /// Writes the `CONFLICT` file, which makes the next recovery fail. The file describes the conflict for an operator.

@@ -18,7 +18,7 @@
 //!
 //! Updates of `control` alternate between two slots, and each slot is stored twice. Appending a batch of entries
 //! usually costs one write and one sync of the log. `control` is written and synced if a batch changes an epoch or the
-//! voters, or commits without appending. Every read verifies checksums. Files are not mapped into memory, and the
+//! voters, commits without appending, or begins a further segment. Every read verifies checksums. Files are not mapped into memory, and the
 //! storage does not cache their contents. On Linux, logs and snapshots are evicted from the page cache soon after they
 //! are written.
 
