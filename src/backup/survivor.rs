@@ -25,7 +25,7 @@ pub struct Survivor {
 impl Survivor {
     /// Reads and checks the data in `dir`. `options` identifies the server.
     ///
-    /// If files are damaged, only the intact data before the damage is used. A [conflict](StorageError::Conflict)
+    /// If the log after the newest intact snapshot is damaged, only the data before the damage is used. A [conflict](StorageError::Conflict)
     /// between two histories is ignored: by recovering this server, the caller chooses this server's history.
     ///
     /// # Errors

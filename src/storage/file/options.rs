@@ -84,6 +84,6 @@ pub enum RecoveryPolicy {
     Strict,
     /// Keep the intact data before the damage, and do not vote until a leader has sent the rest. Until then the data
     /// counts as [possibly lost](crate::types::DiskState::MaybeLost). Safe as long as the servers with intact data
-    /// always include a quorum.
+    /// always include a quorum. Damage to a segment that the newest snapshot contains loses nothing, and is passed over.
     Resynchronise,
 }

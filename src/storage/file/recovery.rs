@@ -90,7 +90,15 @@ impl Recovery<'_> {
         self.finish_reset(&control, &files)?;
         // Listed again: the steps above may have created and renamed files.
         let files = self.list()?;
-        let mut survey = self.survey(&control, &files)?;
+        let whole = self.survey(&control, &files);
+        let mut survey = match self.survey_after_damage(&whole, &control, &files)? {
+            Some((first_segment, rest)) => {
+                control.first_segment = first_segment;
+                rest
+            }
+            None => whole?,
+        };
+        self.warn_of_damaged_snapshot(&survey, &files);
         self.assess(&mut control, &mut survey, &files)?;
         self.finish(control_file, control, survey, &files)
     }
@@ -115,18 +123,23 @@ impl Recovery<'_> {
                 name if segment_number(name).or(snapshot_zxid(name).map(Zxid::as_u64)).is_some() => 1,
                 _ => continue,
             };
-            let to_error = io_error(|| format!("reading {}", self.fs.display(name)));
-            let file = self.open(name)?;
-            for block in 0..blocks {
-                let mut start = [0; START_LEN];
-                file.read_at(block * BLOCK_STRIDE, &mut start).map_err(&to_error)?;
-                if let Some(found) = version(&start).filter(|found| !READABLE.contains(*found)) {
-                    return Err(StorageError::Version {
-                        file: self.fs.display(name),
-                        found,
-                        readable: READABLE,
-                    });
-                }
+            match self.check_version(name, blocks) {
+                // If the state needs this file, a later read fails too.
+                Err(StorageError::Io { .. }) if name != CONTROL => {}
+                checked => checked?,
+            }
+        }
+        Ok(())
+    }
+
+    fn check_version(&self, name: &str, blocks: u64) -> Result<(), StorageError> {
+        let to_error = io_error(|| format!("reading {}", self.fs.display(name)));
+        let file = self.open(name)?;
+        for block in 0..blocks {
+            let mut start = [0; START_LEN];
+            file.read_at(block * BLOCK_STRIDE, &mut start).map_err(&to_error)?;
+            if let Some(found) = version(&start).filter(|found| !READABLE.contains(*found)) {
+                return Err(StorageError::Version { file: self.fs.display(name), found, readable: READABLE });
             }
         }
         Ok(())
@@ -310,23 +323,77 @@ impl Recovery<'_> {
         if verified == snapshots { Ok(survey) } else { with(&verified, Zxid::ZERO) }
     }
 
+    /// Reads only the log after the newest snapshot, if the `whole` survey has failed before that snapshot, and the policy tolerates
+    /// damage. Returns the first segment that the state needs, and the survey from there on.
+    fn survey_after_damage(
+        &self,
+        whole: &Result<Survey, StorageError>,
+        control: &Control,
+        files: &Files,
+    ) -> Result<Option<(u64, Survey)>, StorageError> {
+        let ends_early = match whole {
+            Ok(survey) => survey.problem.is_some() && survey.snapshot_after_end().is_some(),
+            Err(error) => matches!(error, StorageError::Io { .. }),
+        };
+        if !ends_early || self.options.recovery == RecoveryPolicy::Strict || control.truncating.is_some() {
+            return Ok(None);
+        }
+        let Some(snapshot) = self.complete_snapshots(files, 1)?.pop_last() else { return Ok(None) };
+        for &first_segment in files.segments.iter().rev().filter(|number| **number > control.first_segment) {
+            let name = segment_name(first_segment);
+            let header = read_header(&*self.open(&name)?, &self.fs.display(&name), self.options)?;
+            if header.is_some_and(|it| it.kind == SegmentKind::Continues && it.start <= snapshot) {
+                let rest = self.survey(&Control { first_segment, ..control.clone() }, files)?;
+                if rest.outline.newest_snapshot() != Some(snapshot) {
+                    break;
+                }
+                tracing::warn!(
+                    directory = %self.fs.display(""),
+                    "an old part of the log cannot be read. Nothing is lost, because a snapshot contains it; check the disk"
+                );
+                return Ok(Some((first_segment, rest)));
+            }
+        }
+        Ok(None)
+    }
+
+    fn warn_of_damaged_snapshot(&self, survey: &Survey, files: &Files) {
+        if let Some(&newest) = files.snapshots.last()
+            && !survey.outline.has_snapshot(newest)
+        {
+            let file = self.fs.display(&snapshot_name(newest));
+            tracing::warn!(%file, "the newest snapshot is damaged, so the older data is used; check the disk");
+        }
+    }
+
     /// Returns the complete snapshots of this server. Verifies their checksums, newest first, and stops verifying once the
     /// number of intact snapshots reaches `verified`. For the remaining snapshots, checks only the header, the trailer and the
-    /// length.
+    /// length. One that cannot be read is left out if a newer one is intact.
     fn complete_snapshots(&self, files: &Files, verified: usize) -> Result<BTreeSet<Zxid>, StorageError> {
         let mut sound = BTreeSet::new();
         for zxid in files.snapshots.iter().rev() {
-            let name = snapshot_name(*zxid);
-            let to_error = io_error(|| format!("reading {}", self.fs.display(&name)));
-            let identity =
-                SnapshotIdentity { cluster: self.options.cluster, server: self.options.server, zxid: *zxid };
-            if let Some(reader) = SnapshotReader::open(self.open(&name)?, identity).map_err(&to_error)?
-                && (sound.len() >= verified || reader.verify(self.uses_threads).map_err(&to_error)?)
-            {
-                sound.insert(*zxid);
+            match self.is_complete(*zxid, sound.len() < verified) {
+                Ok(true) => {
+                    sound.insert(*zxid);
+                }
+                Ok(false) => {}
+                Err(error @ StorageError::Io { .. }) if !sound.is_empty() => {
+                    tracing::warn!(%error, "an old snapshot cannot be read. Nothing is lost, because a newer one is intact");
+                }
+                Err(error) => return Err(error),
             }
         }
         Ok(sound)
+    }
+
+    fn is_complete(&self, zxid: Zxid, verifies: bool) -> Result<bool, StorageError> {
+        let name = snapshot_name(zxid);
+        let to_error = io_error(|| format!("reading {}", self.fs.display(&name)));
+        let identity = SnapshotIdentity { cluster: self.options.cluster, server: self.options.server, zxid };
+        match SnapshotReader::open(self.open(&name)?, identity).map_err(&to_error)? {
+            Some(reader) if verifies => reader.verify(self.uses_threads).map_err(&to_error),
+            reader => Ok(reader.is_some()),
+        }
     }
 
     /// Decides what to do about the problems that were found, and updates the control record.
@@ -341,8 +408,11 @@ impl Recovery<'_> {
         } else if let Some(what) = survey.last_record_damage.take() {
             control.maybe_lost = Some(what);
         } else if survey.tip() < control.floor {
-            let what =
-                format!("the log ends at {}, but it previously reached {}", survey.tip(), control.floor);
+            let what = format!(
+                "the log ends at {}, but it previously reached {}; the rest of this file is missing, or a later one",
+                survey.tip(),
+                control.floor
+            );
             control.maybe_lost = Some(self.tolerate_damage(survey.problem_at_end(what))?);
         } else {
             is_damaged = false;
@@ -369,8 +439,8 @@ impl Recovery<'_> {
             survey.restart();
         }
         if survey.outline.start() != Zxid::ZERO && survey.outline.newest_snapshot().is_none() {
-            let file =
-                files.snapshots.last().map_or_else(|| "the directory".to_owned(), |at| snapshot_name(*at));
+            let first_segment = || segment_name(control.first_segment);
+            let file = files.snapshots.last().map_or_else(first_segment, |at| snapshot_name(*at));
             let start = survey.outline.start();
             let what = format!("the log starts at {start}, and there is no intact snapshot to start from");
             control.maybe_lost = Some(self.tolerate_damage(Problem { file, offset: 0, what })?);
@@ -481,7 +551,8 @@ impl Recovery<'_> {
         let name = segment_name(segment.number);
         let to_error = io_error(|| format!("writing the end of {} again", self.fs.display(&name)));
         let file = &segment.file;
-        if survey.cut {
+        // A file that was cut within the padding of its header is too short.
+        if survey.cut || file.len().map_err(&to_error)? < segment.end {
             file.set_len(segment.end).map_err(&to_error)?;
         }
         for (from, to) in [(0, SEGMENT_HEADER_LEN), (survey.maybe_unsynced_from, segment.end)] {

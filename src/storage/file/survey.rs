@@ -126,7 +126,12 @@ pub(super) fn survey(
         }
     }
     surveyor.check_tail().map_err(io_error(|| "reading the end of the log".to_owned()))?;
-    Ok(surveyor.finish(numbers.is_empty()))
+    if numbers.is_empty() {
+        let what = "the log's segments are missing".to_owned();
+        surveyor.survey.problem =
+            Some(Problem { file: segment_name(control.first_segment), offset: 0, what });
+    }
+    Ok(surveyor.finish())
 }
 
 /// Returns the header of a segment, or `None` if it is damaged. Fails if the segment belongs to another server.
@@ -344,11 +349,7 @@ impl Surveyor<'_> {
         Ok(())
     }
 
-    fn finish(mut self, is_empty: bool) -> Survey {
-        if is_empty {
-            let what = "the log's segments are missing".to_owned();
-            self.survey.problem = Some(Problem { file: "the directory".to_owned(), offset: 0, what });
-        }
+    fn finish(mut self) -> Survey {
         for zxid in self.complete_snapshots {
             self.survey.outline.add_snapshot(*zxid);
         }

@@ -27,7 +27,7 @@ mod transaction;
 use std::mem;
 use std::sync::Arc;
 
-use self::directory::Directory;
+use self::directory::{CONTROL, Directory};
 use self::history::History;
 use self::snapshot::SnapshotFile;
 use super::log::Log;
@@ -76,11 +76,16 @@ pub(super) fn convert(fs: &Arc<dyn FileSystem>, options: &FileStorageOptions) ->
 /// Returns the name of a file that has data in format 1, apart from those that a conversion has kept.
 fn old_file(directory: &Directory<'_>) -> Result<Option<String>, StorageError> {
     for name in &directory.names {
-        if control::is_control(directory, name)?
-            || log::has_records(directory, name)?
-            || snapshot::is_snapshot(directory, name)?
-        {
+        if control::is_control(directory, name)? {
             return Ok(Some(name.clone()));
+        }
+        let is_old = || Ok(log::has_records(directory, name)? || snapshot::is_snapshot(directory, name)?);
+        match is_old() {
+            Ok(true) => return Ok(Some(name.clone())),
+            Ok(false) => {}
+            // The control file shows the format, and the state may not need this one.
+            Err(StorageError::Io { .. }) if directory.contains(CONTROL) => {}
+            Err(error) => return Err(error),
         }
     }
     Ok(None)
