@@ -101,8 +101,9 @@ pub enum ReplicaError {
     Abandoned,
     /// The directory has the data of a server with a fixed list, or has lost its file `replica`.
     #[error(
-        "{0} has the data of a server that was not started with seeds; start it with its list of members, or found a new \
-         ensemble from a backup"
+        "{0} has the data of a server, but no file `replica`. If that file was lost and the other replicas serve, move the directory \
+         away: the replica then joins again. If the server was not started with seeds, start it with its list of members. Otherwise \
+         save its data with `backup::rescue`, and bootstrap a new ensemble from that backup"
     )]
     NotAReplica(String),
     /// `may_found(false)` forbids what `found_from` asks for. Only 0.1.4 returns this; other releases keep waiting for an ensemble.

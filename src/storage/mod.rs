@@ -142,6 +142,11 @@ pub trait Storage: Send + Sync {
     }
 }
 
+/// What to do with damaged files. The storage does not know whether its server is the only one.
+const AFTER_DAMAGE: &str = "If the other servers have a quorum, move this server's data away: it then gets a new copy from them. \
+    Otherwise keep the files, and save what is intact: with `quorate recover`, or for an embedded server with `backup::rescue` or \
+    `backup::Survivor`. Do not put an older copy of a file back, because that loses writes";
+
 /// Why a storage operation failed. Unless a variant says otherwise, the storage is poisoned and its node stops.
 #[derive(Clone, PartialEq, Eq, Debug, Error)]
 #[non_exhaustive]
@@ -177,10 +182,7 @@ pub enum StorageError {
         operation: String,
     },
     /// Data is damaged, and a torn last write cannot be the cause. Nothing was changed.
-    #[error(
-        "{file} is damaged at byte {offset}: {what}. Nothing was changed. Restore an intact copy of the file, or move \
-         this server's data away: the server then gets a new copy from the other servers"
-    )]
+    #[error("{file} is damaged at byte {offset}: {what}. Nothing was changed. {}", AFTER_DAMAGE)]
     Damaged {
         /// The file.
         file: String,
@@ -235,8 +237,8 @@ pub enum StorageError {
     /// There are snapshots, but no log. Nothing was changed.
     #[error(
         "there is {snapshot}, but no log that belongs to it in {log}: is that the right directory (dataLogDir in zoo.cfg), and \
-         is it mounted? Nothing was changed. If the log is lost, move the snapshots away: the server then gets its data from \
-         the others"
+         is it mounted? Nothing was changed. {}",
+        AFTER_DAMAGE
     )]
     LogMissing {
         /// The file of a snapshot.
@@ -248,8 +250,8 @@ pub enum StorageError {
     /// changed.
     #[error(
         "the log ends at {log_end}, but there is a snapshot of {snapshot} ({file}): the log was restored from a copy that is older \
-         than the snapshots. Restore the newer log. If it is lost, move the log and the snapshots away: the server then gets its data \
-         from the others"
+         than the snapshots. Restore the newer log, unless it is lost. {}",
+        AFTER_DAMAGE
     )]
     LogBehind {
         /// The zxid of the last log entry.
