@@ -278,9 +278,9 @@ pub enum EnsembleProblem {
         /// The reason, which the readiness check gives too.
         reason: String,
     },
-    /// The files of this server were deleted or moved while it runs. It still has all data in memory.
+    /// The files of this server were deleted, moved or replaced while it runs. It still has all data in memory.
     #[error(
-        "files in {location} were deleted or moved, so this server loses its data when it stops. Save a backup now. If a quorum \
+        "files in {location} were deleted, moved or replaced, so this server loses its data when it stops. Save a backup now. If a quorum \
          of servers still has its files, then restart this server with an empty directory. Otherwise restore that backup"
     )]
     #[non_exhaustive]

@@ -130,7 +130,7 @@ pub trait Storage: Send + Sync {
         None
     }
 
-    /// Returns whether another program has deleted files that a restart needs. Must not block.
+    /// Returns whether another program has deleted or replaced files that a restart needs. Must not block.
     #[doc(hidden)]
     fn has_deleted_files(&self) -> bool {
         false

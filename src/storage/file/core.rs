@@ -15,7 +15,7 @@ use super::snapshot::{
     SnapshotIdentity, SnapshotReader, SnapshotWriter, UNFINISHED, received_name, snapshot_name, snapshot_zxid,
 };
 use super::unchecked::SegmentCheck;
-use super::{FileStorageOptions, format_1, io_error, recovery};
+use super::{FileStorageOptions, format_1, io_error, missing, recovery};
 use crate::storage::catalog::chunk_refused;
 use crate::storage::fs::{DirLock, File, FileSystem};
 use crate::storage::{StorageError, outline::Outline};
@@ -137,12 +137,23 @@ impl Core {
         acknowledged::load(&*self.fs)
     }
 
+    /// Returns whether a file that the next start needs is gone or replaced.
+    pub(super) fn lacks_files(&self) -> bool {
+        let Ok(index) = self.index() else { return false };
+        let _no_truncation = self.truncation.read();
+        missing::lacks_files(&*self.fs, &index)
+    }
+
     pub(super) fn fs(&self) -> &dyn FileSystem {
         &*self.fs
     }
 
     pub(super) fn is_full(&self) -> bool {
         self.reserve.is_used()
+    }
+
+    pub(super) fn is_closing(&self) -> bool {
+        self.closing.load(Ordering::Relaxed)
     }
 
     /// Cancels running and waiting purges.
@@ -211,7 +222,7 @@ impl Core {
                 kept.push(candidate);
             }
         }
-        if self.closing.load(Ordering::Relaxed) {
+        if self.is_closing() {
             return Ok(Vec::new());
         }
         let mut log_guard = self.log.lock();
@@ -379,7 +390,7 @@ impl Core {
 
     /// Returns whether all checksums of the snapshot match. If the snapshot cannot be read, it counts as damaged.
     fn is_snapshot_intact(&self, zxid: Zxid) -> bool {
-        let is_wanted = || !self.closing.load(Ordering::Relaxed);
+        let is_wanted = || !self.is_closing();
         matches!(self.open_snapshot(zxid), Ok(Some(reader)) if reader.verify_while(is_wanted).unwrap_or(false))
     }
 

@@ -28,6 +28,7 @@ mod core;
 mod format_1;
 mod index;
 mod log;
+mod missing;
 mod options;
 mod owner;
 mod record;
@@ -82,7 +83,7 @@ pub struct FileStorage {
     threads: Option<Threads>,
     /// Whether the check of the [`unchecked`] segments has to be started, or resumed.
     is_check_due: Arc<AtomicBool>,
-    /// The last result of [`lacks_files`].
+    /// The last result of [`Core::lacks_files`].
     lacks_files: Arc<AtomicBool>,
 }
 
@@ -309,9 +310,13 @@ impl Storage for FileStorage {
 
     fn has_deleted_files(&self) -> bool {
         // As in `free_bytes`, the caller gets the result of the call before. Without threads, a look could block it.
-        if let Some(threads) = &self.threads {
-            let (fs, result) = (self.core.reserve.clone(), Arc::clone(&self.lacks_files));
-            let look = move || result.store(lacks_files(&fs), Ordering::Relaxed);
+        // After `close`, a look would keep the directory locked.
+        if let Some(threads) = &self.threads
+            && !self.core.is_closing()
+        {
+            let (core, result) = (Arc::downgrade(&self.core), Arc::clone(&self.lacks_files));
+            let look =
+                move || result.store(core.upgrade().is_some_and(|it| it.lacks_files()), Ordering::Relaxed);
             drop(threads.post(Worker::Reads, Box::new(look)));
         }
         self.lacks_files.load(Ordering::Relaxed)
@@ -376,17 +381,6 @@ pub(crate) fn has_data(names: &[String]) -> bool {
     names
         .iter()
         .any(|name| name == control::CONTROL || name.starts_with("log-") || name.starts_with("snapshot-"))
-}
-
-/// Returns whether a recovered directory has lost its control record or its log. Writes to the open files still succeed then.
-fn lacks_files(fs: &dyn FileSystem) -> bool {
-    match fs.list() {
-        Ok(names) => {
-            let has_log = names.iter().any(|name| segment::segment_number(name).is_some());
-            !has_log || !names.iter().any(|name| name == control::CONTROL)
-        }
-        Err(error) => error.kind() == io::ErrorKind::NotFound,
-    }
 }
 
 fn ended() -> StorageError {
