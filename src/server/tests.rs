@@ -84,6 +84,18 @@ async fn ipv6_address_needs_no_brackets() {
     assert_eq!(members.address(server.node().server()).unwrap().quorum.to_string(), "[2001:db8::7]:8080");
 }
 
+#[tokio::test]
+async fn foreign_files_prevent_no_first_start_and_are_left_alone() {
+    let dir = Dir::new("foreign-files");
+    fs::create_dir_all(&dir.0).unwrap();
+    let files = ["log-2026-01-01.txt", "snapshot-users.json"].map(|name| dir.0.join(name));
+    files.iter().for_each(|file| fs::write(file, "mine").unwrap());
+    let server = alone(&dir.0, &free_address()).start().await.unwrap();
+    server.client().unwrap().put("/a", "").await.unwrap();
+    server.stop().await;
+    files.iter().for_each(|file| assert_eq!(fs::read(file).unwrap(), b"mine"));
+}
+
 #[cfg(unix)]
 #[tokio::test]
 async fn deleted_files_are_a_problem_and_a_backup_still_has_the_data() {

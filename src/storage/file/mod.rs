@@ -378,9 +378,11 @@ fn os_file_system(dir: PathBuf) -> Result<Arc<dyn FileSystem>, StorageError> {
 /// Returns whether a directory with these files has the data of a server, or has had it.
 #[cfg(feature = "tokio-no-provider")]
 pub(crate) fn has_data(names: &[String]) -> bool {
-    names
-        .iter()
-        .any(|name| name == control::CONTROL || name.starts_with("log-") || name.starts_with("snapshot-"))
+    names.iter().any(|name| {
+        name == control::CONTROL
+            || segment::segment_number(name).is_some()
+            || snapshot::snapshot_zxid(name).is_some()
+    })
 }
 
 fn ended() -> StorageError {
