@@ -104,8 +104,10 @@ impl Loading {
         outputs: &mut VecDeque<ConsensusOutput>,
     ) -> Result<(), ConsensusError> {
         let (before, last) = (self.delivered, self.recovered.prev_log_zxid());
+        let mut stored = Lineage::default();
+        self.recovered.epoch_ends.iter().for_each(|end| stored.push(*end));
         for LogEntry { zxid, payload, .. } in entries {
-            if zxid <= last && zxid.follows(self.delivered) {
+            if zxid <= last && stored.continues_with(self.delivered, zxid) {
                 (self.delivered, self.replayed) = (zxid, self.replayed + 1);
                 outputs.push_back(ConsensusOutput::Deliver { zxid, payload });
             }

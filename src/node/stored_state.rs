@@ -62,7 +62,15 @@ impl StateReader {
         }
         let mut entries = storage.read_log(self.after, PIECE_LEN).await?;
         entries.retain(|entry| entry.zxid <= self.end);
-        self.after = entries.last().map(|entry| entry.zxid).ok_or(missing("the log after", self.after))?;
+        if entries.is_empty() {
+            return Err(missing("the log after", self.after));
+        }
+        for entry in &entries {
+            if !entry.zxid.follows(self.after) {
+                return Err(missing("the log after", self.after));
+            }
+            self.after = entry.zxid;
+        }
         Ok(Some(StatePart::Entries(entries)))
     }
 }

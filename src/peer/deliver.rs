@@ -35,7 +35,7 @@ impl Peer {
     /// Like [`replay`](Self::replay).
     pub(crate) fn replay_decoded(&mut self, entries: DecodedEntries) {
         for (zxid, decoded) in entries.0 {
-            if self.replay_after().is_some_and(|after| zxid.follows(after)) {
+            if self.replay_after().is_some_and(|after| self.core.protocol.zab.continues_with(after, zxid)) {
                 self.deliver_decoded(zxid, decoded);
             }
         }

@@ -112,6 +112,13 @@ impl Lineage {
         self.ends.back().map_or(entry.zxid.follows(Zxid::ZERO), |last| entry.follows(*last))
     }
 
+    /// Returns whether `next` comes directly after `previous` in this history. The zxids alone cannot show that, because the first
+    /// entry of an epoch [follows](Zxid::follows) every older one.
+    pub(crate) fn continues_with(&self, previous: Zxid, next: Zxid) -> bool {
+        let is_between = |end: &EntryId| previous < end.zxid && end.zxid < next;
+        next.follows(previous) && (next.epoch() == previous.epoch() || !self.ends.iter().any(is_between))
+    }
+
     /// Returns whether the history contains `entry`. The entry must not be older than the epochs that this lineage
     /// keeps.
     #[doc(hidden)]

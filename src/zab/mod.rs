@@ -291,6 +291,11 @@ impl Zab {
         lineage
     }
 
+    /// Returns whether `next` comes directly after `previous` in the history.
+    pub(crate) fn continues_with(&self, previous: Zxid, next: Zxid) -> bool {
+        self.core.history.lineage().continues_with(previous, next)
+    }
+
     /// Returns whether the history [includes](Lineage::includes) an entry with this zxid.
     #[doc(hidden)]
     #[must_use]

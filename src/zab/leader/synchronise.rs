@@ -189,7 +189,8 @@ impl Leader {
     pub(in crate::zab) fn handle_log_read(&mut self, core: &mut Core, after: Zxid, entries: &[LogEntry]) {
         let mut previous = after;
         let valid = entries.iter().take_while(|entry| {
-            let next = entry.zxid.follows(previous) && entry.zxid <= core.history.tip();
+            let next = core.history.lineage().continues_with(previous, entry.zxid)
+                && entry.zxid <= core.history.tip();
             previous = entry.zxid;
             next
         });
