@@ -39,10 +39,11 @@ use crate::zab::{MAX_PAYLOAD_LEN, Zab};
 use loading::Loading;
 use running::Running;
 
+pub(crate) use acknowledged::lost_entry;
 pub(crate) use founding::{Founders, FoundingPolicy, claim_while_loading, epoch_by_clock, other_voters};
 pub(crate) use health::is_about_health;
 pub(crate) use io::Content;
-pub(crate) use protocol::{Fatal, Notice, Protocol, ProtocolConfig};
+pub(crate) use protocol::{Fatal, Notice, Protocol, ProtocolConfig, loss_to_report};
 
 pub use config::ConsensusConfig;
 pub use io::{ConsensusError, ConsensusInput, ConsensusMessage, ConsensusOutput, ProposalError};

@@ -38,6 +38,8 @@ pub(crate) struct Protocol {
     /// The servers that take part in elections or learn their results.
     pub(super) members: BTreeSet<ServerId>,
     pub(super) is_removed: bool,
+    /// The result of [`loss_to_report`] at the start.
+    loss_at_start: Option<String>,
     highest_level: u16,
     writes: PersistQueue,
     pub(super) notices: VecDeque<Notice>,
@@ -74,6 +76,12 @@ pub(crate) enum Fatal {
     FeatureLevel(u16),
 }
 
+/// Returns why a server may have lost a part of its data. A server without any data is no such case: it may be new.
+pub(crate) fn loss_to_report(recovered: &Recovered) -> Option<String> {
+    let has_data = recovered.tip() > Zxid::ZERO || recovered.current_epoch > Epoch::ZERO;
+    if has_data { recovered.possible_loss() } else { None }
+}
+
 impl Protocol {
     /// Creates the protocol. Call [`set_members`](Self::set_members), and then [`start`](Self::start).
     pub(crate) fn new(
@@ -83,6 +91,7 @@ impl Protocol {
         rng: &mut SeededRng,
     ) -> Self {
         let ProtocolConfig { election, zab, founding: policy, gives_way } = config;
+        let loss_at_start = loss_to_report(&recovered);
         if policy.waits_for_sync {
             recovered.disk_state = DiskState::MaybeLost("it was started without a vote".to_owned());
         }
@@ -107,9 +116,15 @@ impl Protocol {
             wants_election: true,
             members: BTreeSet::new(),
             is_removed: false,
+            loss_at_start,
             writes: PersistQueue::new(),
             notices: VecDeque::new(),
         }
+    }
+
+    /// Returns why this server may have lost a part of its data, until a leader has synchronised it.
+    pub(crate) fn cause_of_loss(&self) -> Option<&str> {
+        if self.zab.may_have_lost_data() { self.loss_at_start.as_deref() } else { None }
     }
 
     /// Starts to look for a leader.

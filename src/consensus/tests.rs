@@ -8,7 +8,7 @@ use futures::FutureExt as _;
 use super::*;
 use crate::codec;
 use crate::storage::{MemoryStorage, Storage as _, perform};
-use crate::types::{SeededRng, WallTime};
+use crate::types::{SeededRng, WallTime, Zxid};
 
 struct Host {
     storage: MemoryStorage,
@@ -364,4 +364,19 @@ fn wrong_reports_of_health_cost_only_time() {
         net.run_until("one history", |net| net.hosts.values().all(|host| host.state == net.history));
         assert!(net.history.len() > 3, "seed {seed}");
     }
+}
+
+#[test]
+fn server_whose_storage_contradicts_itself_does_not_lead() {
+    let mut net = Net::new(1, 1, 1);
+    net.run_until("a proposal", |net| net.propose(sid(1)));
+    net.run_until("its delivery", |net| !net.history.is_empty());
+    net.crash(sid(1));
+    let mut recovered = net.host(sid(1)).storage.recover().now_or_never().unwrap().unwrap();
+    recovered.committed = Zxid::new(recovered.current_epoch, recovered.tip().counter() + 1);
+    let config = ConsensusConfig::new(sid(1), [sid(1)], [2; 32]);
+    net.host(sid(1)).consensus = Some(Consensus::new(config, recovered, net.now()).unwrap());
+    let end = net.now + Duration::from_secs(10);
+    net.run_until("ten seconds", |net| net.now > end || net.leader().is_some());
+    assert_eq!(net.leader(), None);
 }

@@ -1,18 +1,19 @@
 use std::sync::Arc;
 
+use bytes::Bytes;
 use futures::future::join;
 
 use super::loading::{EarlyVotes, claim_during};
 use super::{Clock, NodeConfig, NodeError, executable};
 
-use crate::consensus::{Founders, claim_while_loading};
+use crate::consensus::{Founders, claim_while_loading, loss_to_report, lost_entry, other_voters};
 use crate::machine::Machines;
 use crate::peer::{
     DecodedEntries, Halt, Peer, PeerConfig, PeerError, ReplicatedState, RestoreError, StateRestore,
 };
 use crate::storage::{Storage, Workers};
 use crate::transport::Transport;
-use crate::types::{Epoch, Recovered, SnapshotChunk, Zxid};
+use crate::types::{DiskState, Epoch, Recovered, ServerId, SnapshotChunk, Zxid};
 
 /// How many bytes of the log are read at a time while it is replayed.
 const REPLAY_LEN: usize = 1 << 20;
@@ -25,7 +26,14 @@ pub(super) async fn recover(
     clock: &Arc<dyn Clock>,
 ) -> Result<(Peer, EarlyVotes), NodeError> {
     let server = config.peer.server;
-    let recovered = storage.recover().await?;
+    let mut recovered = storage.recover().await?;
+    let acknowledged = storage.acknowledged().await;
+    if let Some(lost) = acknowledged.as_ref().and_then(|record| lost_entry(record, server, &recovered)) {
+        handle_lost_entry(lost, server, &mut recovered, &storage.location());
+    }
+    if let Some(cause) = loss_to_report(&recovered) {
+        tracing::warn!(%server, "this server may have lost data, and votes only once a leader has synchronised it: {cause}");
+    }
     tracing::info!(
         %server,
         snapshot = ?recovered.snapshot,
@@ -60,15 +68,31 @@ pub(super) async fn recover(
         }
     }
     let claim = claim_while_loading(&recovered);
-    let loading = load(config.peer.clone(), recovered, storage, clock);
+    let loading = load(config.peer.clone(), recovered, acknowledged, storage, clock);
     let (peer, votes) = claim_during(loading, claim, &config.peer, transport).await;
     Ok((peer?, votes))
+}
+
+/// Keeps a server from voting whose log ends before an entry that it has acknowledged.
+fn handle_lost_entry(lost: Zxid, server: ServerId, recovered: &mut Recovered, location: &str) {
+    let what =
+        format!("the log in {location} ends at {}, but this server has acknowledged {lost}", recovered.tip());
+    if other_voters(server, &recovered.membership).is_empty() {
+        // Waiting would bring nothing back. And a copy of a running server's files must still start.
+        tracing::error!(%server, "acknowledged writes are lost: {what}. Unless the files are a copy, check the disk");
+    } else if recovered.possible_loss().is_none() {
+        recovered.disk_state = DiskState::MaybeLost(format!(
+            "{what}. If most voters were started from copies of files, stop all voters, delete the file `acknowledged` of each, and \
+             start the one with the longest log first"
+        ));
+    }
 }
 
 /// Restores the snapshot, and replays the log.
 async fn load(
     mut config: PeerConfig,
     recovered: Recovered,
+    acknowledged: Option<Bytes>,
     storage: &dyn Storage,
     clock: &Arc<dyn Clock>,
 ) -> Result<Peer, NodeError> {
@@ -88,7 +112,7 @@ async fn load(
         PeerError::Machine(error) => NodeError::Halted(error.into()),
         error => error.into(),
     })?;
-    if let Some(record) = storage.acknowledged().await {
+    if let Some(record) = acknowledged {
         peer.restore_acknowledged(&record);
     }
     replay(&mut peer, storage, replay_to).await?;

@@ -14,6 +14,13 @@ pub(crate) enum NotServing {
     NotAMember,
     #[error("{0}")]
     NoLeader(MissingVoters),
+    /// There is no leader, and this server does not vote.
+    #[error(
+        "{}. This server may have lost data: {cause}. If the voters with intact data are no quorum, start a new ensemble from the \
+         newest data: with `quorate recover --accept-loss`, or for an embedded server with `backup::rescue` or `backup::Survivor`",
+        without_advice(.missing)
+    )]
+    MayHaveLostData { missing: MissingVoters, cause: String },
     /// There is no leader, and the data of other servers is in the way.
     #[error("{1} ({0})")]
     OtherData(MissingVoters, EnsembleProblem),
@@ -38,7 +45,7 @@ impl NotServing {
     pub(crate) const fn label(&self) -> &'static str {
         match self {
             Self::NotAMember => "not_a_member",
-            Self::NoLeader(_) => "no_leader",
+            Self::NoLeader(_) | Self::MayHaveLostData { .. } => "no_leader",
             Self::OtherData(..) => "other_data",
             Self::AwaitsDisk => "disk",
             Self::Elected | Self::Joining(_) => "synchronising",
@@ -51,7 +58,7 @@ impl NotServing {
     /// Returns the problem to report if this reason lasts.
     pub(crate) fn problem(&self) -> Option<EnsembleProblem> {
         match self {
-            Self::NotAMember | Self::NoLeader(_) | Self::FarBehind => {
+            Self::NotAMember | Self::NoLeader(_) | Self::MayHaveLostData { .. } | Self::FarBehind => {
                 Some(EnsembleProblem::NotServing { reason: self.to_string() })
             }
             // These have problems of their own.
@@ -59,5 +66,14 @@ impl NotServing {
             // These take long with a large state, and need no operator.
             Self::Elected | Self::Joining(_) | Self::ComparesMachines => None,
         }
+    }
+}
+
+/// Describes the missing voters. If no voter has intact data, their own text would advise formatting.
+fn without_advice(missing: &MissingVoters) -> String {
+    if missing.without_data.len() == missing.voter_count {
+        "there is no leader".to_owned()
+    } else {
+        missing.to_string()
     }
 }

@@ -48,7 +48,10 @@ impl Peer {
             (Some(missing), Some(problem)) => NotServing::OtherData(missing, problem),
             // A server without data can still be a guest.
             _ if !is_member && protocol.zab.durable_tip() > Zxid::ZERO => NotServing::NotAMember,
-            (Some(missing), None) => NotServing::NoLeader(missing),
+            (Some(missing), None) => match protocol.cause_of_loss() {
+                Some(cause) => NotServing::MayHaveLostData { missing, cause: cause.to_owned() },
+                None => NotServing::NoLeader(missing),
+            },
             (None, _) => NotServing::AwaitsDisk,
         }
     }

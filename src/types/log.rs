@@ -144,6 +144,40 @@ impl Recovered {
     pub fn prev_log_zxid(&self) -> Zxid {
         self.epoch_ends.last().map(|end| end.zxid).or(self.snapshot).unwrap_or_default()
     }
+
+    /// Returns why the server may have lost data, if it may: the storage reports that, or contradicts itself.
+    pub(crate) fn possible_loss(&self) -> Option<String> {
+        if let DiskState::MaybeLost(cause) = &self.disk_state {
+            return Some(cause.clone());
+        }
+        let what = self.contradiction()?;
+        Some(format!(
+            "the storage is at fault, because {what}; if it is your own, check it with the conformance suite"
+        ))
+    }
+
+    fn contradiction(&self) -> Option<String> {
+        let mut tip = self.prev_log_zxid();
+        for entry in &self.log {
+            if !entry.zxid.follows(tip) {
+                return Some(format!("its log continues with {} after {tip}", entry.zxid));
+            }
+            tip = entry.zxid;
+        }
+        let Self { committed, current_epoch, accepted_epoch, .. } = self;
+        if *committed > tip {
+            return Some(format!("its log ends at {tip}, although {committed} is committed"));
+        }
+        // The forgotten promise matters only to other voters.
+        if tip.epoch() > *accepted_epoch && self.membership.voters.len() > 1 {
+            return Some(format!(
+                "its log reaches {tip}, although its accepted epoch is only {accepted_epoch}"
+            ));
+        }
+        (current_epoch > accepted_epoch).then(|| {
+            format!("its current epoch {current_epoch} is later than the accepted one, {accepted_epoch}")
+        })
+    }
 }
 
 /// Whether a storage still has everything that its server ever acknowledged.

@@ -5,8 +5,8 @@ use bytes::Bytes;
 
 use crate::quorum::Quorum;
 use crate::types::{
-    DiskId, DiskState, EnsembleId, Epoch, LeadershipId, Lineage, LogOp, Membership, Recovered, SeededRng,
-    ServerId, SnapshotChunk, Time, Zxid, pop_front_if,
+    DiskId, EnsembleId, Epoch, LeadershipId, Lineage, LogOp, Membership, Recovered, SeededRng, ServerId,
+    SnapshotChunk, Time, Zxid, pop_front_if,
 };
 
 use super::config::{Patience, ZabConfig};
@@ -114,7 +114,7 @@ impl Core {
         let mut membership = recovered.membership.clone();
         let is_disk_id_stored = membership.own_disk.is_some();
         let disk_id = membership.own_disk.take().unwrap_or_else(|| DiskId::new(rng.next_u64()));
-        let may_have_lost_data = matches!(recovered.disk_state, DiskState::MaybeLost(_));
+        let may_have_lost_data = recovered.possible_loss().is_some();
         let history = History::new(recovered, lineage, config.window);
         Self {
             accepted,
@@ -123,8 +123,8 @@ impl Core {
             membership,
             disk_id,
             is_disk_id_stored,
-            // `History::new` drops entries after a gap.
-            is_loss_reported: may_have_lost_data || history.tip() != tip || current > accepted,
+            // `History::new` drops the entries that do not continue the lineage.
+            is_loss_reported: may_have_lost_data || history.tip() != tip,
             intact_after: None,
             history,
             feature_level: config.levels.lowest,
@@ -276,7 +276,8 @@ impl Core {
     pub(super) fn record_acknowledged(&mut self, server: ServerId, zxid: Zxid) -> bool {
         let zxid = zxid.min(self.history.committed());
         let known = self.acknowledged.get(&server).copied().unwrap_or(Zxid::ZERO);
-        let is_new = zxid > known && self.quorum.is_voter(server);
+        // An entry beyond the history of an established epoch is lost for good, and the start has reported that.
+        let is_new = (zxid > known || known > self.history.tip()) && self.quorum.is_voter(server);
         if is_new {
             self.acknowledged.insert(server, zxid);
         }

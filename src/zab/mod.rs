@@ -628,8 +628,11 @@ impl Zab {
     pub(crate) fn restore_acknowledged(&mut self, record: BTreeMap<ServerId, Zxid>) {
         let (quorum, tip) = (&self.core.quorum, self.core.history.tip());
         let voters = record.into_iter().filter(|(server, _)| quorum.is_voter(*server));
-        // As a leader, this server could not send an entry that it lacks itself.
-        self.core.acknowledged = voters.map(|(server, zxid)| (server, zxid.min(tip))).collect();
+        // As a leader, this server could not send an entry that it lacks itself. Its own entry stays, so that the next start finds
+        // the same loss.
+        let own = self.core.config.server;
+        let known = |(server, zxid): (_, Zxid)| (server, if server == own { zxid } else { zxid.min(tip) });
+        self.core.acknowledged = voters.map(known).collect();
     }
 
     /// Returns the payload of an entry that is still in memory.
