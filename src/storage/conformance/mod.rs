@@ -23,6 +23,7 @@ macro_rules! cases {
 
 mod fault_cases;
 mod log_cases;
+mod long_log_cases;
 mod optional_cases;
 mod snapshot_cases;
 mod steps;
@@ -76,7 +77,13 @@ pub struct Outcome {
 /// Runs every case, each on a new store. A case that it must skip has no outcome, and is printed to standard error.
 pub async fn run(fresh: &(dyn Fn() -> Box<dyn Harness> + Sync)) -> Vec<Outcome> {
     let mut outcomes = Vec::new();
-    let all = [log_cases::CASES, snapshot_cases::CASES, fault_cases::CASES, optional_cases::CASES];
+    let all = [
+        log_cases::CASES,
+        long_log_cases::CASES,
+        snapshot_cases::CASES,
+        fault_cases::CASES,
+        optional_cases::CASES,
+    ];
     for &Case { name, rule, run } in &all.concat() {
         let harness = fresh();
         let result = match run(&*harness).await {

@@ -24,6 +24,10 @@ enum Bug {
     ForgetsDiskIds,
     ForgetsLeaderships,
     CutsLongEntries,
+    ScansOnePage,
+    SortsByLittleEndianKeys,
+    SortsByHexadecimalKeys,
+    CommitsOnlyStoredEntries,
     ReportsLossOnlyOnce,
     AnyEntryEndsLoss,
     LossNeverEnds,
@@ -98,7 +102,13 @@ impl Storage for Journal {
             match record {
                 Record::Start => drop(self.state.recover().await?),
                 Record::Chunk(chunk) => self.state.save_snapshot(chunk).await?,
-                Record::Batch(batch) => {
+                Record::Batch(mut batch) => {
+                    if let [LogOp::Committed(zxid), LogOp::Append(entries)] = &batch.ops[..]
+                        && *zxid >= entries[0].zxid
+                        && self.bug == Some(Bug::CommitsOnlyStoredEntries)
+                    {
+                        batch.ops.remove(0);
+                    }
                     if let Some(LogOp::ResetTo(at)) = batch.ops.last() {
                         kept = self.state.read_log(Zxid::ZERO, usize::MAX).await.unwrap_or_default();
                         kept.retain(|entry| entry.zxid > *at);
@@ -116,6 +126,13 @@ impl Storage for Journal {
                 found.log.iter_mut().for_each(|it| it.leadership = LeadershipId::new(1))
             }
             Some(Bug::CutsLongEntries) => found.log.iter_mut().for_each(|it| it.payload.truncate(1 << 20)),
+            Some(Bug::ScansOnePage) => found.log.truncate(1_000),
+            Some(Bug::SortsByLittleEndianKeys) => {
+                found.log.sort_by_key(|it| (it.zxid.epoch(), it.zxid.counter().to_le_bytes()));
+            }
+            Some(Bug::SortsByHexadecimalKeys) => {
+                found.log.sort_by_key(|it| format!("{:x}", it.zxid.as_u64()))
+            }
             Some(Bug::ReportsLossOnlyOnce) if has_run => found.disk_state = DiskState::Intact,
             Some(Bug::AnyEntryEndsLoss) if !found.log.is_empty() => found.disk_state = DiskState::Intact,
             Some(Bug::LossNeverEnds) => found.disk_state = DiskState::MaybeLost(String::new()),
