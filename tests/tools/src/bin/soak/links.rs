@@ -3,7 +3,6 @@
 //! The servers cannot know that majority, and another one may work too. So each voter has a writer, and any majority counts.
 
 use std::collections::BTreeSet;
-use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -11,9 +10,10 @@ use std::time::Duration;
 use quorate::client::ClientOptions;
 use quorate::{SeededRng, ServerId, Time};
 use quorate_sim::{
-    Failure, Fault, Impairment, Latency, LinkFaults, Rate, RegisterCounters, SimServer, Swarm, SwarmReport,
-    World, WorldConfig,
+    Failure, Fault, Impairment, Latency, LinkFaults, Rate, SimServer, Swarm, SwarmReport, World, WorldConfig,
 };
+
+use super::story;
 
 /// A write that takes longer than the sync timeout is an outage, from its start.
 const SLOW_WRITE: Duration = Duration::from_secs(1);
@@ -43,23 +43,7 @@ pub fn run(swarm: &Swarm, seed: u64) -> SwarmReport {
         ..WorldConfig::default()
     };
     let world = World::with(seed, config);
-    let outcome = catch_unwind(AssertUnwindSafe(|| world.run(check(&world, &mut rng, voters))?));
-    let panicked = |_| Some(Failure::Panicked { at: world.now(), what: "see above".to_owned() });
-    let report = SwarmReport {
-        seed,
-        hash: world.trace_hash(),
-        servers: (voters, observers),
-        kinds: Vec::new(),
-        final_faults: None,
-        stress: None,
-        virtual_time: world.now().since(Time::ZERO),
-        counters: world.counters(),
-        registers: RegisterCounters::default(),
-        failure: outcome.map_or_else(panicked, Result::err),
-        events: world.trace().events(),
-    };
-    world.end();
-    report
+    story::run(&world, (voters, observers), check(&world, &mut rng, voters))
 }
 
 async fn check(world: &World, rng: &mut SeededRng, voters: u64) -> Result<(), Failure> {

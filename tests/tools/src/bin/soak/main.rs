@@ -5,6 +5,7 @@ mod evidence;
 mod links;
 mod options;
 mod replays;
+mod story;
 mod totals;
 mod units;
 
