@@ -8,6 +8,7 @@
 )]
 
 mod chaos;
+mod damaged_files;
 mod file_storage;
 mod hosts;
 mod model;

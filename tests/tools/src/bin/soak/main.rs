@@ -2,6 +2,7 @@
 //! `--help` describes the flags.
 
 mod evidence;
+mod files;
 mod links;
 mod options;
 mod replays;

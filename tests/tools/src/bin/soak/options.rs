@@ -32,6 +32,8 @@ enum Worlds {
     Consensus,
     /// Give single links lasting faults, and check that a majority serves; has no cases and no pages
     Links,
+    /// Damage one file of a stopped server, and check that no write is lost in silence; has no cases and no pages
+    Files,
 }
 
 /// Runs simulated worlds with random faults.
@@ -127,6 +129,7 @@ impl Options {
             Worlds::Machines => Some(("machines", Swarm::run_rollout)),
             Worlds::Consensus => Some(("consensus", Swarm::run_consensus)),
             Worlds::Links => Some(("links", super::links::run)),
+            Worlds::Files => Some(("files", super::files::run)),
         }
     }
 }

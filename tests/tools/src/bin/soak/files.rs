@@ -1,0 +1,63 @@
+//! Worlds in which one file of a stopped server is damaged, or its custom storage contradicts itself.
+
+#[path = "../../../../simulation/damaged_files/trial/mod.rs"]
+mod trial;
+
+use quorate::SeededRng;
+use quorate::storage::RecoveryPolicy;
+use quorate_sim::{Failure, Swarm, SwarmReport, World, WorldConfig};
+
+use self::trial::{Damage, Fault, Image, Past, Setup, Stop};
+use super::story;
+
+/// How many faults are tried on the same files, each by itself.
+const FAULTS: usize = 4;
+
+/// Runs the world of this seed.
+pub fn run(swarm: &Swarm, seed: u64) -> SwarmReport {
+    let mut rng = SeededRng::seed_from_u64(seed ^ 0x4669_6c65_7300_0000);
+    let setup = Setup {
+        is_alone: rng.chance(1, 3),
+        stop: match rng.below(5) {
+            0 => Stop::Clean,
+            1 | 2 => Stop::KilledIdle,
+            _ => Stop::KilledBusy,
+        },
+        policy: if rng.chance(1, 2) { RecoveryPolicy::Strict } else { RecoveryPolicy::Resynchronise },
+        segment_len: 4_096 << rng.below(5),
+        snapshot_every: 8 << rng.below(6),
+        notes: [1 + rng.below(100) as usize, rng.below(60) as usize],
+    };
+    let world = World::with(seed, WorldConfig { keep: swarm.keep, ..WorldConfig::without_servers() });
+    let check = async {
+        let violated = |what| Failure::Violated { at: world.now(), invariant: "NoSilentLoss", what };
+        let past = Past::write(&world, setup).await.map_err(violated)?;
+        for _ in 0..FAULTS {
+            let fault = draw_fault(&mut rng, &past.files);
+            past.restart_with(&fault)
+                .await
+                .map_err(|what| violated(format!("{setup:?}, {fault:?}: {what}")))?;
+        }
+        Ok(())
+    };
+    story::run(&world, (if setup.is_alone { 1 } else { 3 }, 0), check)
+}
+
+/// Draws a fault. Half of those of a file hit the newest segment.
+fn draw_fault(rng: &mut SeededRng, files: &Image) -> Fault {
+    let name = match rng.below(10) {
+        0 => return Fault::ShortScan,
+        1 => return Fault::MissingEndOfEpoch,
+        2..6 => files.keys().rfind(|name| name.starts_with("log-")),
+        _ => files.keys().nth(rng.below(files.len() as u64) as usize),
+    };
+    let position = rng.below(1_001) as usize;
+    let damage = match rng.below(5) {
+        0 => Damage::Removed,
+        1 => Damage::CutAt(position),
+        2 => Damage::BlockZeroedAt(position),
+        3 => Damage::Older(position % 3),
+        _ => Damage::Unreadable,
+    };
+    Fault::File(name.cloned().unwrap_or_default(), damage)
+}
