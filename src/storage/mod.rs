@@ -94,7 +94,7 @@ pub trait Storage: Send + Sync {
     /// Replaces the [record of acknowledgements](crate::peer::Peer::acknowledged), about a kilobyte at most. Called up to
     /// once a second, also during other calls. An error does not poison the storage, and the record may then be lost.
     ///
-    /// By default nothing is kept. A start then cannot notice that the end of the log is missing. And after a restart of all servers, a
+    /// By default nothing is kept. A start then may not notice that the end of the log is missing. And after a restart of all servers, a
     /// leader recognises no older disk image.
     async fn save_acknowledged(&self, _record: Bytes) -> Result<(), StorageError> {
         Ok(())
