@@ -20,7 +20,9 @@ mod link;
 mod message;
 mod output;
 mod patience;
+mod pending;
 mod shift_clock;
+mod stable;
 mod sync;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -36,6 +38,7 @@ use crate::types::{
 use self::core::Core;
 use self::leader::Leader;
 use self::learner::{Learner, answer_unknown_link};
+use self::stable::Acknowledged;
 
 pub(crate) use config::Patience;
 pub(crate) use link::transfer_time;
@@ -105,7 +108,8 @@ impl Zab {
 
     fn bid(&mut self, now: Time, from_copy: Option<Epoch>) {
         self.end_role(now);
-        let lacks_vote = from_copy.is_none() && self.core.quorum.weight(self.core.config.server) == 0;
+        let lacks_vote =
+            from_copy.is_none() && self.core.stable.quorum().weight(self.core.config.server) == 0;
         if self.core.may_have_lost_data() || lacks_vote {
             self.core.outputs.push_back(ZabOutput::SteppedDown { reason: StepDownReason::MustNotLead });
             return;
@@ -250,10 +254,8 @@ impl Zab {
     /// log no longer reaches back that far.
     pub fn handle_log_read(&mut self, now: Time, after: Zxid, entries: Vec<LogEntry>) {
         self.core.advance(now);
-        let Some((generation, requested)) = self.core.reads.pop_front() else { return };
-        if let RoleState::Leader(leader) = &mut self.role
-            && (generation, requested) == (self.core.generation, after)
-        {
+        let is_wanted = self.core.reads.finish(after);
+        if is_wanted && let RoleState::Leader(leader) = &mut self.role {
             leader.handle_log_read(&mut self.core, after, &entries);
         }
     }
@@ -270,13 +272,11 @@ impl Zab {
     /// must be durable and must have replaced the server's own state, whatever its role is by then.
     pub fn handle_chunk_saved(&mut self, now: Time, zxid: Zxid, offset: u64) {
         self.core.advance(now);
-        let Some(saved) = self.core.saving.take_if(|saving| (saving.zxid, saving.offset) == (zxid, offset))
-        else {
+        let Some(saved) = self.core.incoming.finish_chunk(zxid, offset) else {
             return;
         };
         if saved.last {
-            let lineage = self.core.received_lineage.take().unwrap_or_default();
-            self.core.install_snapshot(saved.zxid, lineage);
+            self.core.install_snapshot(saved.zxid);
         }
         if let RoleState::Learner(learner) = &mut self.role {
             learner.handle_chunk_saved(&mut self.core, &saved);
@@ -312,11 +312,11 @@ impl Zab {
         self.core.advance(now);
         let tip = self.core.history.tip();
         let common = self.core.history.lineage().common_with(&lineage);
-        self.core.received_lineage = Some(lineage);
+        self.core.incoming.set_lineage(lineage);
         // The lineages do not reach back to a common entry. That is no evidence of a conflict, so accept the snapshot.
         let Some(common) = common else { return true };
         if common < self.core.history.committed() {
-            self.core.saving = None;
+            self.core.incoming.abandon();
             if let RoleState::Learner(learner) = &mut self.role {
                 learner.report_conflict(&mut self.core, Some(common));
             }
@@ -332,8 +332,8 @@ impl Zab {
     /// Handles the failure of [`ZabOutput::SaveChunk`]: the received snapshot is invalid, and nothing of it was kept.
     pub fn handle_snapshot_refused(&mut self, now: Time) {
         self.core.advance(now);
-        let saved = self.core.saving.take();
-        if let (RoleState::Learner(learner), Some(_)) = (&mut self.role, saved) {
+        let was_saving = self.core.incoming.abandon();
+        if was_saving && let RoleState::Learner(learner) = &mut self.role {
             learner.reset(&mut self.core, "the leader's snapshot could not be restored");
         }
     }
@@ -597,7 +597,7 @@ impl Zab {
     #[must_use]
     pub fn candidate(&self) -> Option<(Epoch, Zxid)> {
         (self.is_settled() && !self.core.may_have_lost_data())
-            .then(|| (self.core.current, self.core.history.tip()))
+            .then(|| (self.core.stable.current(), self.core.history.tip()))
     }
 
     /// Returns whether this server may have lost acknowledged data, and has not got it back from a leader yet.
@@ -610,7 +610,7 @@ impl Zab {
     /// [is settled](Self::is_settled).
     #[must_use]
     pub fn membership(&self) -> &Membership {
-        &self.core.membership
+        self.core.stable.membership()
     }
 
     /// Returns the ensemble that this server's history belongs to. `None` if it may still join any ensemble.
@@ -621,18 +621,13 @@ impl Zab {
 
     /// Returns the last committed entry that each voter is known to have acknowledged.
     pub(crate) fn acknowledged(&self) -> &BTreeMap<ServerId, Zxid> {
-        &self.core.acknowledged
+        self.core.acknowledged.by_voter()
     }
 
     /// Restores what [`acknowledged`](Self::acknowledged) returned before a restart.
     pub(crate) fn restore_acknowledged(&mut self, record: BTreeMap<ServerId, Zxid>) {
-        let (quorum, tip) = (&self.core.quorum, self.core.history.tip());
-        let voters = record.into_iter().filter(|(server, _)| quorum.is_voter(*server));
-        // As a leader, this server could not send an entry that it lacks itself. Its own entry stays, so that the next start finds
-        // the same loss.
-        let own = self.core.config.server;
-        let known = |(server, zxid): (_, Zxid)| (server, if server == own { zxid } else { zxid.min(tip) });
-        self.core.acknowledged = voters.map(known).collect();
+        self.core.acknowledged = Acknowledged::restore(record, self.core.config.server, self.tip());
+        self.core.acknowledged.retain_voters(self.core.stable.quorum());
     }
 
     /// Returns the payload of an entry that is still in memory.
@@ -642,7 +637,7 @@ impl Zab {
 
     /// Declares that this server's empty data is that of a new server, so that it votes.
     pub(crate) fn count_as_new(&mut self) {
-        self.core.is_loss_reported = false;
+        self.core.stable.count_as_new();
     }
 
     /// Returns the leader's commit point as far as this server knows it. It may lie beyond the history of a learner that lags.
@@ -681,7 +676,7 @@ impl Zab {
     /// Returns the quorum rule in effect, as far as this server knows.
     #[must_use]
     pub fn quorum(&self) -> &Quorum {
-        &self.core.quorum
+        self.core.stable.quorum()
     }
 
     /// Returns whether this server votes. A voter follows a leader; any other server observes one.
@@ -714,13 +709,13 @@ impl Zab {
     /// Returns the largest epoch that this server has promised.
     #[must_use]
     pub fn accepted_epoch(&self) -> Epoch {
-        self.core.accepted
+        self.core.stable.accepted()
     }
 
     /// Returns the newest epoch whose initial history is completely in the log.
     #[must_use]
     pub fn current_epoch(&self) -> Epoch {
-        self.core.current
+        self.core.stable.current()
     }
 
     /// Returns the zxid of the last entry.
@@ -790,7 +785,7 @@ impl Zab {
         }
         // Proposals that were not sent yet are persisted now: memory must not hold entries that the log lacks.
         self.core.persist_appended();
-        self.core.generation += 1;
+        self.core.reads.abandon();
     }
 
     /// Ends the role if `result` is an error.

@@ -57,7 +57,7 @@ impl Zab {
             RoleState::Idle => None,
         };
         let requests = self.core.lost.take_if(|lost| lost.due <= self.core.now).or(in_flight);
-        self.core.quorum.voters().filter_map(|voter| Some((voter, requests?.len))).collect()
+        self.core.stable.quorum().voters().filter_map(|voter| Some((voter, requests?.len))).collect()
     }
 
     /// Lets a learner that is not synced ask its silent leader whether their link still exists. Call this from time to time.

@@ -2,7 +2,7 @@
 //! promised, and a quorum promises to follow no leader of an older epoch.
 
 use crate::quorum::Quorum;
-use crate::types::{EnsembleId, Epoch, LogOp, ServerId, Zxid};
+use crate::types::{EnsembleId, Epoch, ServerId, Zxid};
 
 use super::super::core::Core;
 use super::super::link::{Admission, LinkEnd};
@@ -52,7 +52,7 @@ impl Leader {
         // matter: none of its acknowledgements has counted towards a commit.
         let is_cofounder = self.is_cofounder(&join);
         join.may_have_lost_data &= !is_cofounder;
-        let is_known = match core.membership.disks.get(&from) {
+        let is_known = match core.stable.membership().disks.get(&from) {
             _ if is_cofounder => true,
             Some(known) if known.disk == join.disk => true,
             // Another disk id is recorded. An earlier leader may have synchronised the new data, and then lost its
@@ -123,7 +123,7 @@ impl Leader {
             return Some(JoinRefusal::NotAMember);
         }
         // A founding skips many epochs, and the learner may have promised its epoch to an earlier attempt.
-        let bound = core.accepted.number().saturating_add(MAX_EPOCH_JUMP);
+        let bound = core.stable.accepted().number().saturating_add(MAX_EPOCH_JUMP);
         if !join.observer && join.accepted.number() > bound && !self.is_cofounder(join) {
             return Some(JoinRefusal::Epoch);
         }
@@ -144,11 +144,10 @@ impl Leader {
             .values()
             .filter(|learner| learner.counts_for_quorum)
             .map(|learner| learner.accepted);
-        let largest = promised.max().unwrap_or(Epoch::ZERO).max(core.accepted);
+        let largest = promised.max().unwrap_or(Epoch::ZERO).max(core.stable.accepted());
         let epoch = largest.next().ok_or(StepDownReason::EpochsExhausted)?;
         let epoch = self.from_copy.map_or(epoch, |least| least.max(epoch));
-        core.promised = None;
-        let ticket = core.promise(epoch);
+        let ticket = core.promise(epoch, None);
         self.stage = LeaderStage::Promising { epoch, ticket };
         self.progress = core.now;
         Ok(())
@@ -193,7 +192,7 @@ impl Leader {
         if let LeaderStage::Gathering { epoch } = self.stage {
             // This voter may have committed entries that this server lacks.
             let votes = counts && self.quorum.is_voter(from);
-            if votes && (ack.current, tip) > (core.current, core.history.tip()) {
+            if votes && (ack.current, tip) > (core.stable.current(), core.history.tip()) {
                 return Err(StepDownReason::LessRecent(from));
             }
             self.count_promises(core, epoch);
@@ -206,8 +205,7 @@ impl Leader {
     pub(super) fn count_promises(&mut self, core: &mut Core, epoch: Epoch) {
         if self.has_quorum(core, |learner| learner.promised) && self.confirm_promises(core) {
             self.choose_voters(core, epoch);
-            core.current = epoch;
-            let ticket = core.persist(LogOp::CurrentEpoch(epoch));
+            let ticket = core.enter_epoch(epoch);
             self.stage = LeaderStage::Synchronising { epoch, ticket };
             self.progress = core.now;
         }
@@ -261,7 +259,7 @@ impl Leader {
                 Body::LeaderInfo {
                     epoch,
                     leadership: self.leadership,
-                    disk: core.disk_id,
+                    disk: core.stable.disk_id(),
                     history_epoch: core.history_epoch(),
                 },
             );

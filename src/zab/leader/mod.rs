@@ -107,7 +107,7 @@ impl Leader {
             serves: false,
             leadership,
             from_copy: None,
-            quorum: core.quorum.clone(),
+            quorum: core.stable.quorum().clone(),
             change: None,
             completion: None,
             learners: BTreeMap::new(),
@@ -291,7 +291,7 @@ impl Leader {
             |learner: &LearnerLink| learner.up_to_date && matches!(learner.phase, SyncPhase::Streaming(_));
         self.is_steady = self.is_established()
             && self.completion.is_none()
-            && core.membership.previous.is_none()
+            && core.stable.membership().previous.is_none()
             && self.learners.values().all(streams);
         Ok(())
     }
@@ -365,7 +365,10 @@ impl Leader {
         let tip = core.history.tip();
         let can_lead = |(server, learner): &(&ServerId, &LearnerLink)| {
             let has_history = matches!(learner.phase, SyncPhase::Streaming(sent) if sent == tip);
-            has_history && learner.up_to_date && core.quorum.weight(**server) > 0 && rank(**server).is_some()
+            has_history
+                && learner.up_to_date
+                && core.stable.quorum().weight(**server) > 0
+                && rank(**server).is_some()
         };
         let last_heard = self.learners.values().map(|learner| learner.heard).max()?;
         let answers = |learner: &LearnerLink| last_heard.since(learner.heard) / 2 < core.config.heartbeat;

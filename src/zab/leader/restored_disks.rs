@@ -36,7 +36,10 @@ impl Leader {
                 // The learner caps the reported zxids at its own commit point. So a learner that is behind needs the
                 // message again later.
                 learner.knows_acknowledged = learner.acked >= core.history.committed();
-                core.send(*server, learner.link.unnumbered(Body::Acknowledged(core.acknowledged.clone())));
+                core.send(
+                    *server,
+                    learner.link.unnumbered(Body::Acknowledged(core.acknowledged.by_voter().clone())),
+                );
             }
         }
     }
@@ -69,7 +72,7 @@ impl LearnerLink {
     /// lost its disk. `round` is the leader's last heartbeat round.
     pub(super) fn check_for_older_image(&mut self, core: &mut Core, peer: ServerId, tip: Zxid, round: u64) {
         if self.counts_for_quorum
-            && let Some(&acknowledged) = core.acknowledged.get(&peer)
+            && let Some(&acknowledged) = core.acknowledged.by_voter().get(&peer)
             && tip < acknowledged
         {
             self.counts_for_quorum = false;

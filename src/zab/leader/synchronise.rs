@@ -39,9 +39,9 @@ impl Leader {
                         continue;
                     }
                 };
-                if learner.membership != core.membership {
-                    learner.membership.clone_from(&core.membership);
-                    learner.send(core, *server, Body::Membership(Box::new(core.membership.clone())));
+                if learner.membership != *core.stable.membership() {
+                    learner.membership.clone_from(core.stable.membership());
+                    learner.send(core, *server, Body::Membership(Box::new(core.stable.membership().clone())));
                 }
                 if self.attendance.get(server).is_some_and(|it| it.starts_over) {
                     // Everything behind the next lost frame would be sent in vain.
@@ -250,7 +250,7 @@ impl Leader {
         let next = needs.min_by_key(|(server, _)| Some(*server) <= self.last_read_for);
         let Some((server, after)) = next else { return };
         self.last_read_for = Some(server);
-        core.reads.push_back((core.generation, after));
+        core.reads.begin(after);
         core.outputs.push_back(ZabOutput::ReadLog { after, limit: core.config.read_len() });
     }
 }

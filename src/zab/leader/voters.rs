@@ -30,7 +30,7 @@ use super::{Leader, LeaderStage};
 impl Leader {
     /// Starts the next epoch with these voters. Has no effect while an earlier change is not complete.
     pub(in crate::zab) fn change_voters(&mut self, core: &mut Core, voters: VoterList) {
-        let membership = &core.membership;
+        let membership = core.stable.membership();
         if self.is_established() && membership.previous.is_none() && voters != membership.voters {
             self.start_next_epoch(core, Some(voters));
         }
@@ -63,7 +63,7 @@ impl Leader {
 
     /// Decides which voters the epoch starts with, and persists them before the epoch itself is persisted.
     pub(super) fn choose_voters(&mut self, core: &mut Core, epoch: Epoch) {
-        let own = &core.membership;
+        let own = core.stable.membership();
         let counted = self.learners.values().filter(|learner| learner.counts_for_quorum);
         let mut known =
             own.ensemble.into_iter().chain(counted.filter_map(|learner| learner.membership.ensemble));
@@ -80,7 +80,7 @@ impl Leader {
         membership.ensemble = ensemble;
         self.record_disks(core, epoch, &mut membership);
         core.set_membership(membership);
-        self.quorum.clone_from(&core.quorum);
+        self.quorum.clone_from(core.stable.quorum());
     }
 
     /// Records the disk ids of the connected voters. A voter with replaced data does not help to establish this epoch;
@@ -105,7 +105,7 @@ impl Leader {
             learner.is_disk_known = true;
             (*server, learner.disk)
         });
-        for (server, disk) in learners.chain([(core.config.server, core.disk_id)]) {
+        for (server, disk) in learners.chain([(core.config.server, core.stable.disk_id())]) {
             if votes(server) && disks.get(&server).is_none_or(|known| known.disk != disk) {
                 disks.insert(server, DiskRecord { disk, since: epoch });
             }
@@ -117,7 +117,7 @@ impl Leader {
     /// only excludes other data, so it needs no new epoch, and no quorum has to store it.
     pub(super) fn record_first_disks(&mut self, core: &mut Core) {
         let LeaderStage::Established { epoch } = self.stage else { return };
-        let known = &core.membership;
+        let known = core.stable.membership();
         let is_first = |(server, learner): &(&ServerId, &LearnerLink)| {
             learner.holds_epoch() && !known.disks.contains_key(server) && known.voters.contains(**server)
         };
@@ -135,9 +135,9 @@ impl Leader {
     /// Sends the membership to the learners that were sent an earlier one.
     fn send_membership(&mut self, core: &mut Core) {
         for (server, learner) in &mut self.learners {
-            if learner.was_sent_voters() && learner.membership != core.membership {
-                learner.membership.clone_from(&core.membership);
-                learner.send(core, *server, Body::Membership(Box::new(core.membership.clone())));
+            if learner.was_sent_voters() && learner.membership != *core.stable.membership() {
+                learner.membership.clone_from(core.stable.membership());
+                learner.send(core, *server, Body::Membership(Box::new(core.stable.membership().clone())));
             }
         }
     }
@@ -146,7 +146,7 @@ impl Leader {
     pub(super) fn admit_disks(&mut self, core: &mut Core) {
         let waits = |learner: &LearnerLink| learner.up_to_date && !learner.observer && !learner.is_disk_known;
         if self.is_established()
-            && core.membership.previous.is_none()
+            && core.stable.membership().previous.is_none()
             && self.learners.iter().any(|(server, learner)| waits(learner) && self.quorum.is_voter(*server))
         {
             self.start_next_epoch(core, None);
@@ -160,18 +160,18 @@ impl Leader {
         if !self.is_established() {
             return;
         }
-        if core.membership.previous.is_some() {
+        if core.stable.membership().previous.is_some() {
             let knows = |learner: &LearnerLink| learner.up_to_date && learner.membership.previous.is_none();
-            let voters = Quorum::from(&core.membership.voters);
+            let voters = Quorum::from(&core.stable.membership().voters);
             if voters.is_reached(|server| self.satisfies(core, true, server, knows)) {
                 core.complete_voter_change();
                 self.completion = Some(core.last_ticket());
             }
         }
         if self.completion.take_if(|ticket| core.is_durable(*ticket)).is_some() {
-            self.quorum.clone_from(&core.quorum);
+            self.quorum.clone_from(core.stable.quorum());
             self.progress = core.now;
-            core.event(ZabEvent::NewVoters(core.membership.voters.clone()));
+            core.event(ZabEvent::NewVoters(core.stable.membership().voters.clone()));
             self.send_membership(core);
         }
     }
@@ -194,7 +194,7 @@ impl Leader {
     /// Returns the highest feature level that this server and all learners support, or `None` unless all voters are
     /// synced.
     pub(in crate::zab) fn common_level(&self, core: &Core) -> Option<u16> {
-        let Membership { voters, previous, .. } = &core.membership;
+        let Membership { voters, previous, .. } = core.stable.membership();
         let mut voters = voters.iter().chain(previous.iter().flat_map(VoterList::iter));
         let all_synced = voters.all(|voter| self.satisfies(core, true, voter.server, |l| l.up_to_date));
         let levels = self.learners.values().map(|learner| learner.levels.highest);

@@ -66,7 +66,8 @@ impl Learner {
         if let Some(link) = &mut self.link {
             let mut committed = core.history.lineage().recent(REPORTED_EPOCHS);
             committed.truncate(core.history.committed());
-            let message = link.numbered(core.now, Body::Conflict { epoch: core.current, committed, common });
+            let message =
+                link.numbered(core.now, Body::Conflict { epoch: core.stable.current(), committed, common });
             core.send(self.leader, message);
         }
     }
@@ -132,7 +133,7 @@ impl Learner {
         self.needs_snapshot = false;
         // If this server may have lost data, the `CurrentEpoch` record marks its data as intact again. In that case the
         // record is written even if the epoch did not change.
-        if core.current < epoch || core.may_have_lost_data() {
+        if core.stable.current() < epoch || core.may_have_lost_data() {
             core.enter_epoch(epoch);
         }
         // The order matters: first the history is durable, then the epoch, and only then is NEWLEADER acknowledged
@@ -153,7 +154,9 @@ impl Learner {
             ));
         }
         self.commit(core, committed)?;
-        if core.membership.previous.is_some() && core.membership.voters.contains(core.config.server) {
+        if core.stable.membership().previous.is_some()
+            && core.stable.membership().voters.contains(core.config.server)
+        {
             core.complete_voter_change();
             self.completion = Some(core.last_ticket());
         }

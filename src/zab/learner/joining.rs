@@ -18,13 +18,13 @@ impl Learner {
     pub(super) fn join(&mut self, core: &mut Core) {
         let mut link = LinkEnd::new(core.next_link());
         let join = Join {
-            disk: core.disk_id,
+            disk: core.stable.disk_id(),
             levels: core.config.levels,
-            membership: Membership { ensemble: core.ensemble(), ..core.membership.clone() },
+            membership: Membership { ensemble: core.ensemble(), ..core.stable.membership().clone() },
             observer: !core.is_voter(),
             may_have_lost_data: core.may_have_lost_data(),
             needs_snapshot: self.needs_snapshot,
-            accepted: core.accepted,
+            accepted: core.stable.accepted(),
             timeouts: core.timeouts(),
             history_epoch: core.history_epoch(),
         };
@@ -68,7 +68,7 @@ impl Learner {
         disk: DiskId,
         history_epoch: Epoch,
     ) -> Result<(), StepDownReason> {
-        if core.is_replaced(self.leader, disk, history_epoch) {
+        if core.stable.is_replaced(self.leader, disk, history_epoch) {
             let what = "it leads with an outdated disk id: are two servers running with this id?";
             core.misbehaved(self.leader, what);
             return Err(StepDownReason::LeaderNotLeading);
@@ -80,18 +80,16 @@ impl Learner {
             self.reset(core, "the leader misbehaved");
             return Ok(());
         }
-        let leadership = Some((self.leader, leadership));
-        let promise = if epoch > core.accepted {
-            core.promised = leadership;
-            core.promise(epoch);
+        let promise = if epoch > core.stable.accepted() {
+            core.promise(epoch, Some((self.leader, leadership)));
             Promise::Given
-        } else if epoch < core.accepted {
-            if core.current > epoch || core.history.tip().epoch() > epoch {
+        } else if epoch < core.stable.accepted() {
+            if core.stable.current() > epoch || core.history.tip().epoch() > epoch {
                 // A newer leader had a quorum. The sender does not know yet that it was replaced.
                 return Err(StepDownReason::LeaderNotLeading);
             }
             Promise::Newer
-        } else if core.promised == leadership {
+        } else if core.stable.has_promised(self.leader, leadership) {
             Promise::Given
         } else {
             Promise::AlreadyGiven

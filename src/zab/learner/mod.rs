@@ -247,15 +247,16 @@ impl Learner {
     pub(super) fn handle_persisted(&mut self, core: &mut Core) {
         let Some(link) = &mut self.link else { return };
         if self.completion.take_if(|ticket| core.is_durable(*ticket)).is_some() {
-            let message = link.numbered(core.now, Body::Membership(Box::new(core.membership.clone())));
+            let message =
+                link.numbered(core.now, Body::Membership(Box::new(core.stable.membership().clone())));
             core.send(self.leader, message);
         }
         match self.phase {
             LearnerPhase::Promising { promise, ticket }
-                if core.is_durable(ticket) && core.saving.is_none() =>
+                if core.is_durable(ticket) && !core.incoming.is_saving() =>
             {
                 let lineage = core.history.lineage().recent(REPORTED_EPOCHS);
-                let ack = AckEpoch { epoch: self.epoch, promise, current: core.current, lineage };
+                let ack = AckEpoch { epoch: self.epoch, promise, current: core.stable.current(), lineage };
                 let message = link.numbered(core.now, Body::AckEpoch(ack));
                 core.send(self.leader, message);
                 self.phase = LearnerPhase::Promised;

@@ -3,8 +3,9 @@
 
 use crate::types::SnapshotChunk;
 
-use super::super::core::{Core, PendingChunk};
+use super::super::core::Core;
 use super::super::message::Body;
+use super::super::pending::PendingChunk;
 use super::{Learner, LearnerPhase, ProtocolError};
 
 /// How many chunks may wait to be saved. A correct leader never has this many in flight.
@@ -33,7 +34,7 @@ impl Learner {
 
     /// Saves the next chunk once the previous one is saved.
     pub(super) fn save_next_chunk(&mut self, core: &mut Core) {
-        if core.saving.is_none()
+        if !core.incoming.is_saving()
             && let Some(link) = &self.link
             && let Some(chunk) = self.chunks.pop_front()
         {

@@ -164,7 +164,8 @@ fn snapshot_that_fails_to_restore_is_sent_again() {
     net.keep_trace = true;
     net.follow(3, 1);
     net.until("a chunk is being saved", |net| {
-        net.bodies(1, 3).iter().any(|body| matches!(body, Body::Chunk(_))) && net.zab(3).core.saving.is_some()
+        net.bodies(1, 3).iter().any(|body| matches!(body, Body::Chunk(_)))
+            && net.zab(3).core.incoming.is_saving()
     });
     let now = net.now;
     net.zab(3).handle_snapshot_refused(now);
