@@ -5,7 +5,7 @@ use crate::types::{Epoch, Lineage, ServerId, Zxid};
 use super::super::core::Core;
 use super::super::message::{Body, Join, JoinRefusal, LinkId, ZabMessage};
 use super::super::output::{StepDownReason, ZabEvent};
-use super::learner_link::SyncPhase;
+use super::sync_state::SyncPhase;
 use super::{Leader, LeaderStage};
 
 impl Leader {
@@ -26,7 +26,7 @@ impl Leader {
             return self.expel(core, from, what);
         }
         let conflict = core.conflict(from, epoch, common);
-        learner.phase = SyncPhase::Conflicting { since: self.round, conflict };
+        learner.sync.record_conflict(self.round, conflict);
         core.event(ZabEvent::Conflict(conflict));
     }
 
@@ -34,7 +34,7 @@ impl Leader {
     /// heartbeat that was sent after the learner reported the conflict. A leader that is not established stops
     /// permanently if a quorum reports conflicts. Until one of these happens, both sides wait.
     pub(super) fn resolve_conflicts(&mut self, core: &mut Core) -> Result<(), StepDownReason> {
-        let conflicts = self.learners.iter().filter_map(|(server, learner)| match learner.phase {
+        let conflicts = self.learners.iter().filter_map(|(server, learner)| match *learner.sync.phase() {
             SyncPhase::Conflicting { since, conflict } => Some((*server, (since, conflict))),
             _ => None,
         });

@@ -6,9 +6,11 @@ use crate::types::{EnsembleId, Epoch, ServerId, Zxid};
 
 use super::super::core::Core;
 use super::super::link::{Admission, LinkEnd};
-use super::super::message::{AckEpoch, Body, Join, JoinRefusal, LinkId, Promise, ZabMessage};
+use super::super::message::{AckEpoch, Body, Join, JoinRefusal, LinkId, ZabMessage};
 use super::super::output::StepDownReason;
-use super::learner_link::{LearnerLink, SyncPhase};
+use super::learner_link::LearnerLink;
+use super::sync_state::SyncPhase;
+use super::trust::{Evidence, Tally, Trust, is_disk_known};
 use super::{Leader, LeaderStage};
 
 /// How far the promised epoch of a learner may be ahead of the leader's. Each election raises the epoch only slightly,
@@ -47,26 +49,20 @@ impl Leader {
         if self.refuse_newer(core, from, id, &join) {
             return Ok(());
         }
-        // Decide whether to accept the learner's disk id. If no id is recorded for the server, accept the reported id
-        // unless the server is a voter that may have lost data. For a server that does not vote yet, lost data does not
-        // matter: none of its acknowledgements has counted towards a commit.
         let is_cofounder = self.is_cofounder(&join);
         join.may_have_lost_data &= !is_cofounder;
-        let is_known = match core.stable.membership().disks.get(&from) {
-            _ if is_cofounder => true,
-            Some(known) if known.disk == join.disk => true,
-            // Another disk id is recorded. An earlier leader may have synchronised the new data, and then lost its
-            // leadership before it could record the new id. Accept the new id in that case.
-            Some(known) => {
-                let is_harmless = known.since <= join.history_epoch || self.is_nothing_committed(core);
-                !join.may_have_lost_data && !self.is_established() && is_harmless
-            }
-            None => !join.may_have_lost_data || !self.quorum.is_voter(from),
+        let evidence = Evidence {
+            recorded: core.stable.membership().disks.get(&from),
+            is_voter: self.quorum.is_voter(from),
+            is_cofounder,
+            is_established: self.is_established(),
+            is_nothing_committed: self.is_nothing_committed(core),
         };
-        let mut learner = LearnerLink::new(link, core.now, join, self.round, is_known);
+        let trust = Trust::new(&join, is_disk_known(&join, &evidence), self.round);
+        let mut learner = LearnerLink::new(link, core.now, join, trust);
         let is_new = self.opened_links.insert(from, id);
         if !is_new {
-            learner.phase = SyncPhase::Unconfirmed { since: self.round };
+            learner.sync.doubt_join(self.round);
         }
         self.remove_learner(from);
         self.learners.insert(from, learner);
@@ -84,8 +80,8 @@ impl Leader {
         match *body {
             Body::Pong { round, received: 0 } if since < round && round <= self.round => {
                 if let Some(learner) = self.learners.get_mut(&from) {
-                    learner.phase = SyncPhase::Joined;
-                    learner.heard = core.now;
+                    learner.sync.confirm_join();
+                    learner.record_heard(core.now);
                 }
                 if let Some(epoch) = self.stage.epoch() {
                     self.send_leader_info(core, from, epoch);
@@ -136,14 +132,14 @@ impl Leader {
         if self.stage != LeaderStage::Discovering || !core.is_settled() {
             return Ok(());
         }
-        if !self.has_quorum(core, |learner| learner.counts_for_quorum) {
+        if !self.has_quorum(core, Tally::Joined) {
             return Ok(());
         }
         let promised = self
             .learners
             .values()
-            .filter(|learner| learner.counts_for_quorum)
-            .map(|learner| learner.accepted);
+            .filter(|learner| learner.counts_in(Tally::Joined))
+            .map(|learner| learner.joined().accepted);
         let largest = promised.max().unwrap_or(Epoch::ZERO).max(core.stable.accepted());
         let epoch = largest.next().ok_or(StepDownReason::EpochsExhausted)?;
         let epoch = self.from_copy.map_or(epoch, |least| least.max(epoch));
@@ -157,7 +153,8 @@ impl Leader {
     pub(super) fn announce_epoch(&mut self, core: &mut Core, epoch: Epoch) {
         self.stage = LeaderStage::Gathering { epoch };
         self.progress = core.now;
-        let joined = self.learners.iter().filter(|(_, learner)| matches!(learner.phase, SyncPhase::Joined));
+        let joined =
+            self.learners.iter().filter(|(_, learner)| matches!(learner.sync.phase(), SyncPhase::Joined));
         let servers: Vec<_> = joined.map(|(server, _)| *server).collect();
         for server in servers {
             self.send_leader_info(core, server, epoch);
@@ -172,23 +169,18 @@ impl Leader {
         ack: AckEpoch,
     ) -> Result<(), StepDownReason> {
         let Some(learner) = self.learners.get_mut(&from) else { return Ok(()) };
-        let expected = matches!(learner.phase, SyncPhase::Informed) && self.stage.epoch() == Some(ack.epoch);
+        let expected =
+            matches!(learner.sync.phase(), SyncPhase::Informed) && self.stage.epoch() == Some(ack.epoch);
         if !expected || ack.current > ack.epoch || ack.lineage.tip().epoch() > ack.epoch {
             self.expel(core, from, "its AckEpoch does not match this epoch".to_owned());
             return Ok(());
         }
         let tip = ack.lineage.tip();
         learner.check_for_older_image(core, from, tip, self.round);
-        match ack.promise {
-            Promise::Given => learner.promised = learner.counts_for_quorum,
-            Promise::AlreadyGiven => {}
-            Promise::Newer => (learner.counts_for_quorum, learner.may_have_lost_data) = (false, false),
-        }
-        learner.promise_round = self.round;
-        learner.lineage = ack.lineage;
-        learner.phase = SyncPhase::Waiting { requested: false };
-        learner.progress = core.now;
-        let counts = learner.counts_for_quorum;
+        learner.trust.record_promise(ack.promise, self.round);
+        learner.sync.record_history(ack.lineage);
+        learner.record_progress(core.now);
+        let counts = learner.counts_in(Tally::Joined);
         if let LeaderStage::Gathering { epoch } = self.stage {
             // This voter may have committed entries that this server lacks.
             let votes = counts && self.quorum.is_voter(from);
@@ -203,7 +195,7 @@ impl Leader {
     /// Starts the synchronisation once a quorum has promised the epoch. This server's history then has every committed
     /// entry, so it becomes the epoch's initial history.
     pub(super) fn count_promises(&mut self, core: &mut Core, epoch: Epoch) {
-        if self.has_quorum(core, |learner| learner.promised) && self.confirm_promises(core) {
+        if self.has_quorum(core, Tally::Promised) && self.confirm_promises(core) {
             self.choose_voters(core, epoch);
             let ticket = core.enter_epoch(epoch);
             self.stage = LeaderStage::Synchronising { epoch, ticket };
@@ -222,15 +214,19 @@ impl Leader {
         let is_quorum = |has: &dyn Fn(ServerId) -> bool| {
             self.quorum.is_reached(has) && change.as_ref().is_none_or(|change| change.is_reached(has))
         };
-        let promises = || self.learners.iter().filter(|(_, learner)| learner.promised);
+        let promises = || {
+            self.learners
+                .iter()
+                .filter_map(|(server, learner)| Some((*server, learner.trust.promise_round()?)))
+        };
         let own = core.config.server;
         let is_confirmed = is_quorum(&|server| server == own)
-            || promises().any(|(single, _)| is_quorum(&|server| server == own || server == *single))
+            || promises().any(|(single, _)| is_quorum(&|server| server == own || server == single))
             || promises().any(|(_, last)| {
-                let held = |learner: &LearnerLink| learner.held_promise_after(last.promise_round);
+                let held = |learner: &LearnerLink| learner.held_promise_after(last);
                 is_quorum(&|server| self.satisfies(core, true, server, held))
             });
-        if !is_confirmed && promises().any(|(_, learner)| learner.promise_round == self.round) {
+        if !is_confirmed && promises().any(|(_, round)| round == self.round) {
             self.send_heartbeats(core);
         }
         is_confirmed
@@ -239,20 +235,17 @@ impl Leader {
     /// Gives up this leadership bid if a quorum has answered, but too few of the answers are promises. That happens if
     /// some servers had already promised the same epoch to another bid. The next bid uses a later epoch.
     pub(super) fn check_promises(&self, core: &Core) -> Result<(), StepDownReason> {
-        let has_answered = |learner: &LearnerLink| learner.counts_for_quorum && learner.has_reported();
         let is_stuck = matches!(self.stage, LeaderStage::Gathering { .. })
             && self.change.is_none()
-            && self.quorum.is_reached(|server| self.satisfies(core, true, server, has_answered))
-            && !self
-                .quorum
-                .is_reached(|server| self.satisfies(core, true, server, |learner| learner.promised));
+            && self.is_quorum(core, Tally::Answered)
+            && !self.is_quorum(core, Tally::Promised);
         if is_stuck { Err(StepDownReason::NoQuorum) } else { Ok(()) }
     }
 
     fn send_leader_info(&mut self, core: &mut Core, server: ServerId, epoch: Epoch) {
         if let Some(learner) = self.learners.get_mut(&server) {
-            learner.phase = SyncPhase::Informed;
-            learner.progress = core.now;
+            learner.sync.record_leader_info();
+            learner.record_progress(core.now);
             learner.send(
                 core,
                 server,

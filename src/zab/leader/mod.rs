@@ -3,11 +3,15 @@
 mod broadcast;
 mod conflict;
 mod discovery;
+mod forwarding;
 mod learner_link;
 mod opened_links;
 mod progress;
 mod restored_disks;
+mod send_window;
+mod sync_state;
 mod synchronise;
+mod trust;
 mod voters;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -24,9 +28,11 @@ use super::output::{
     Confirmation, LearnerProgress, ProposeError, StepDownReason, Ticket, ZabEvent, ZabOutput,
 };
 
-use self::learner_link::{LearnerLink, SyncPhase};
+use self::learner_link::LearnerLink;
 use self::opened_links::OpenedLinks;
 use self::progress::Attendance;
+use self::sync_state::SyncPhase;
+use self::trust::Tally;
 
 /// A leader, or a server that bids for leadership.
 #[derive(Clone, Hash, Debug)]
@@ -144,7 +150,7 @@ impl Leader {
             self.answer_unknown_link(core, from, id, sequence, &body);
             return Ok(());
         };
-        if let SyncPhase::Unconfirmed { since } = learner.phase {
+        if let SyncPhase::Unconfirmed { since } = *learner.sync.phase() {
             self.confirm_link(core, from, since, &body);
             return Ok(());
         }
@@ -158,8 +164,8 @@ impl Leader {
                 }
             }
         }
-        learner.heard = core.now;
-        if learner.counts_for_quorum {
+        learner.record_heard(core.now);
+        if learner.counts_in(Tally::Joined) {
             self.attendance.entry(from).or_default().record(core, learner);
         }
         match (body, sequence > 0) {
@@ -189,7 +195,7 @@ impl Leader {
                 Ok(())
             }
             (Body::ForwardUrgent { payload }, false) => {
-                if learner.serves {
+                if learner.sync.serves() {
                     core.outputs.push_back(ZabOutput::Forwarded { from, payload });
                 }
                 Ok(())
@@ -287,8 +293,9 @@ impl Leader {
         self.send(core);
         self.record_first_disks(core);
         self.admit_disks(core);
-        let streams =
-            |learner: &LearnerLink| learner.up_to_date && matches!(learner.phase, SyncPhase::Streaming(_));
+        let streams = |learner: &LearnerLink| {
+            learner.sync.is_up_to_date() && matches!(learner.sync.phase(), SyncPhase::Streaming(_))
+        };
         self.is_steady = self.is_established()
             && self.completion.is_none()
             && core.stable.membership().previous.is_none()
@@ -296,15 +303,20 @@ impl Leader {
         Ok(())
     }
 
-    /// Checks what the flags imply, in builds with debug assertions.
+    /// Checks how the parts fit together, in builds with debug assertions.
     fn assert_consistent(&self) {
         if cfg!(debug_assertions) {
             debug_assert!(self.serves || !self.is_established() && self.pending_confirmations.is_empty());
             for learner in self.learners.values() {
-                learner.assert_consistent();
-                debug_assert!(!learner.serves || self.serves);
-                debug_assert!(!learner.up_to_date || self.is_established());
-                debug_assert!(learner.round.max(learner.promise_round) <= self.round);
+                debug_assert!(!learner.counts_in(Tally::Joined) || learner.trust.is_disk_known());
+                debug_assert!(!learner.counts_in(Tally::Promised) || learner.sync.has_reported());
+                debug_assert!(
+                    learner.sync.serves()
+                        || !learner.forwarding.has_requests() && !learner.forwarding.has_replies()
+                );
+                debug_assert!(!learner.sync.serves() || self.serves);
+                debug_assert!(!learner.sync.is_up_to_date() || self.is_established());
+                debug_assert!(learner.round().max(learner.trust.promise_round().unwrap_or(0)) <= self.round);
             }
         }
     }
@@ -325,15 +337,14 @@ impl Leader {
         self.leadership = LeadershipId::new(core.rng.next_u64());
         self.stage = LeaderStage::Discovering;
         self.progress = core.now;
-        let late = self.learners.iter().filter(|(_, learner)| !learner.up_to_date);
+        let late = self.learners.iter().filter(|(_, learner)| !learner.sync.is_up_to_date());
         let late: Vec<_> = late.map(|(server, _)| *server).collect();
         for server in late {
             self.drop_learner(core, server, "the next epoch begins");
         }
         let mut learners = std::mem::take(&mut self.learners);
         for (server, learner) in &mut learners {
-            learner.observer &= !self.may_vote(*server);
-            learner.start_next_epoch();
+            learner.start_next_epoch(self.may_vote(*server));
         }
         self.learners = learners;
     }
@@ -364,18 +375,17 @@ impl Leader {
         }
         let tip = core.history.tip();
         let can_lead = |(server, learner): &(&ServerId, &LearnerLink)| {
-            let has_history = matches!(learner.phase, SyncPhase::Streaming(sent) if sent == tip);
+            let has_history = matches!(*learner.sync.phase(), SyncPhase::Streaming(sent) if sent == tip);
             has_history
-                && learner.up_to_date
+                && learner.sync.is_up_to_date()
                 && core.stable.quorum().weight(**server) > 0
                 && rank(**server).is_some()
         };
-        let last_heard = self.learners.values().map(|learner| learner.heard).max()?;
-        let answers = |learner: &LearnerLink| last_heard.since(learner.heard) / 2 < core.config.heartbeat;
-        let (successor, _) =
-            self.learners.iter().filter(can_lead).max_by_key(|(server, learner)| {
-                (answers(learner), rank(**server), learner.acked, **server)
-            })?;
+        let last_heard = self.learners.values().map(|learner| learner.heard()).max()?;
+        let answers = |learner: &LearnerLink| last_heard.since(learner.heard()) / 2 < core.config.heartbeat;
+        let (successor, _) = self.learners.iter().filter(can_lead).max_by_key(|(server, learner)| {
+            (answers(learner), rank(**server), learner.window.acked(), **server)
+        })?;
         let successor = *successor;
         core.successor = Some(successor);
         for (server, mut learner) in std::mem::take(&mut self.learners) {
@@ -406,8 +416,8 @@ impl Leader {
     }
 
     pub(super) fn reply(&mut self, core: &Core, to: ServerId, payload: Bytes) {
-        if let Some(learner) = self.learners.get_mut(&to).filter(|learner| learner.serves) {
-            learner.replies.push((core.history.committed(), payload));
+        if let Some(learner) = self.learners.get_mut(&to).filter(|learner| learner.sync.serves()) {
+            learner.forwarding.push_reply(core.history.committed(), payload);
         }
     }
 
@@ -416,7 +426,7 @@ impl Leader {
     }
 
     pub(super) fn reply_urgent(&self, core: &mut Core, to: ServerId, payload: Bytes) {
-        if let Some(learner) = self.learners.get(&to).filter(|learner| learner.serves) {
+        if let Some(learner) = self.learners.get(&to).filter(|learner| learner.sync.serves()) {
             core.send(to, learner.link.unnumbered(Body::ReplyUrgent { payload }));
         }
     }
@@ -427,11 +437,11 @@ impl Leader {
 
     /// Returns the oldest zxid that a learner still needs: either the snapshot at that zxid, or the log after it.
     pub(super) fn oldest_needed_zxid(&self) -> Option<Zxid> {
-        let needs = self.learners.values().filter_map(|learner| match &learner.phase {
-            SyncPhase::Snapshot(transfer) => Some(transfer.zxid),
+        let needs = self.learners.values().filter_map(|learner| match learner.sync.phase() {
+            SyncPhase::Snapshot(transfer) => Some(transfer.zxid()),
             SyncPhase::Streaming(sent) => Some(*sent),
             // The learner is joining the next epoch, and will continue after its last acknowledged entry.
-            _ if learner.serves => Some(learner.acked),
+            _ if learner.sync.serves() => Some(learner.window.acked()),
             SyncPhase::Unconfirmed { .. }
             | SyncPhase::Joined
             | SyncPhase::Informed
@@ -458,10 +468,10 @@ impl Leader {
     pub(super) fn learners(&self) -> impl Iterator<Item = LearnerProgress> + '_ {
         self.learners.iter().map(|(server, learner)| LearnerProgress {
             server: *server,
-            voting: learner.counts_for_quorum && self.quorum.is_voter(*server),
-            synced: learner.up_to_date,
-            acknowledged: learner.acked,
-            last_heard: learner.heard,
+            voting: learner.counts_in(Tally::Joined) && self.quorum.is_voter(*server),
+            synced: learner.sync.is_up_to_date(),
+            acknowledged: learner.window.acked(),
+            last_heard: learner.heard(),
         })
     }
 
@@ -486,6 +496,12 @@ impl Leader {
     pub(super) fn expel(&mut self, core: &mut Core, server: ServerId, what: String) {
         core.misbehaved(server, what);
         self.drop_learner(core, server, "the learner misbehaved");
+    }
+
+    /// Returns whether this server and the learners that count in `tally` are a quorum.
+    fn is_quorum(&self, core: &Core, tally: Tally) -> bool {
+        self.quorum
+            .is_reached(|server| self.satisfies(core, true, server, |learner| learner.counts_in(tally)))
     }
 
     /// Evaluates a condition for `server` in a quorum check. Returns `own` for this server, `is(learner)` for a connected

@@ -9,7 +9,9 @@ use crate::types::{ServerId, Time};
 use super::super::core::Core;
 use super::super::link::LinkEnd;
 use super::super::output::StepDownReason;
-use super::learner_link::{LearnerLink, SyncPhase};
+use super::learner_link::LearnerLink;
+use super::sync_state::SyncPhase;
+use super::trust::Tally;
 use super::{Leader, LeaderStage};
 
 /// What a leader knows about a server beyond its current link.
@@ -28,10 +30,10 @@ pub(super) struct Attendance {
 impl Attendance {
     /// Records that a learner is alive.
     pub(super) fn record(&mut self, core: &Core, learner: &LearnerLink) {
-        if learner.follows() || self.starts_over {
+        if learner.counts_in(Tally::Follows) || self.starts_over {
             self.heard = Some(core.now);
         }
-        if learner.follows() {
+        if learner.counts_in(Tally::Follows) {
             let late = learner.link.next_due().filter(|due| *due + core.config.heartbeat < core.now);
             let followed = late.map_or(core.now, |due| core.now.min(due + core.answer_time()));
             self.followed = self.followed.max(Some(followed));
@@ -79,8 +81,8 @@ impl Leader {
     /// Forgets the link to a learner, and records what its synchronisation has left undelivered.
     pub(super) fn remove_learner(&mut self, server: ServerId) -> Option<LearnerLink> {
         let learner = self.learners.remove(&server)?;
-        if learner.was_sent_voters()
-            && !learner.acked_new_leader
+        if learner.sync.was_sent_voters()
+            && !learner.sync.has_acked_new_leader()
             && let Some(frames) = learner.link.undelivered()
         {
             let attendance = self.attendance.entry(server).or_default();
@@ -88,7 +90,8 @@ impl Leader {
             attendance.undelivered = Some(frames.len);
         }
         // The answer to the epoch lists the learner's history, so it can be too large for the link.
-        let lacks_answer = matches!(learner.phase, SyncPhase::Informed) && !learner.link.has_in_flight();
+        let lacks_answer =
+            matches!(learner.sync.phase(), SyncPhase::Informed) && !learner.link.has_in_flight();
         if lacks_answer && !self.is_established() {
             self.attendance.entry(server).or_default().starts_over = true;
         }
@@ -125,7 +128,9 @@ impl Leader {
     /// the leader steps down, the followers may form a quorum with voters that the leader cannot reach. But that is not
     /// certain, so the leader waits for the init timeout instead of the shorter sync timeout.
     fn blocks_commits(&self, core: &Core) -> bool {
-        let is_ahead = |learner: &LearnerLink| !learner.observer && learner.acked > core.history.durable();
+        let is_ahead = |learner: &LearnerLink| {
+            !learner.trust.is_observer() && learner.window.acked() > core.history.durable()
+        };
         core.is_disk_hung_for(core.timeouts().init)
             && self.learners.values().any(is_ahead)
             && self.is_replaceable(core)
@@ -134,12 +139,12 @@ impl Leader {
     /// Gives up a leadership bid that makes no progress. Slow disks and links get more time, but only while a quorum is
     /// connected.
     fn check_bid(&mut self, core: &Core) -> Result<(), StepDownReason> {
-        let timeout =
-            |learner: &LearnerLink| core.timeouts().max(learner.timeouts).init + learner.link.transfer_time();
+        let timeout = |learner: &LearnerLink| {
+            core.timeouts().max(learner.joined().timeouts).init + learner.link.transfer_time()
+        };
         let longest = self.learners.values().map(timeout).fold(core.timeouts().init, Duration::max);
-        let has_joined = |server| self.satisfies(core, true, server, |learner| learner.counts_for_quorum);
         let usual = core.config.init_timeout;
-        let lacks_quorum = longest > usual && !self.quorum.is_reached(has_joined);
+        let lacks_quorum = longest > usual && !self.is_quorum(core, Tally::Joined);
         self.lacks_quorum_since = lacks_quorum.then(|| self.lacks_quorum_since.unwrap_or(core.now));
         let is_over = self.progress + longest <= core.now
             || self.lacks_quorum_since.is_some_and(|since| since.max(self.progress) + usual <= core.now);
@@ -157,9 +162,9 @@ impl Leader {
         if self.serves {
             return None;
         }
-        let is_informed = |learner: &LearnerLink| match learner.phase {
+        let is_informed = |learner: &LearnerLink| match *learner.sync.phase() {
             SyncPhase::Unconfirmed { .. } => false,
-            _ => learner.has_reported() || !learner.link.has_in_flight(),
+            _ => learner.sync.has_reported() || !learner.link.has_in_flight(),
         };
         let has_answered = match self.stage {
             LeaderStage::Discovering | LeaderStage::Promising { .. } => false,

@@ -11,12 +11,12 @@
 use crate::types::{ServerId, Zxid};
 
 use super::super::core::Core;
-use super::super::message::Body;
 use super::super::output::ZabEvent;
 use super::Leader;
 use super::learner_link::LearnerLink;
+use super::trust::Tally;
 
-/// The lowest feature level whose servers understand [`Body::Acknowledged`].
+/// The lowest feature level whose servers understand `Body::Acknowledged`.
 const ACKNOWLEDGED_LEVEL: u16 = 2;
 
 impl Leader {
@@ -26,20 +26,18 @@ impl Leader {
             return;
         }
         let mut has_changed = core.record_acknowledged(core.config.server, core.history.durable());
-        for (server, learner) in self.learners.iter().filter(|(_, learner)| learner.holds_epoch()) {
-            has_changed |= core.record_acknowledged(*server, learner.acked);
+        for (server, learner) in
+            self.learners.iter().filter(|(_, learner)| learner.counts_in(Tally::HoldsEpoch))
+        {
+            has_changed |= core.record_acknowledged(*server, learner.window.acked());
         }
         for (server, learner) in &mut self.learners {
-            learner.knows_acknowledged &= !has_changed;
-            let understands = learner.levels.highest >= ACKNOWLEDGED_LEVEL;
-            if understands && learner.up_to_date && !learner.observer && !learner.knows_acknowledged {
-                // The learner caps the reported zxids at its own commit point. So a learner that is behind needs the
-                // message again later.
-                learner.knows_acknowledged = learner.acked >= core.history.committed();
-                core.send(
-                    *server,
-                    learner.link.unnumbered(Body::Acknowledged(core.acknowledged.by_voter().clone())),
-                );
+            if has_changed {
+                learner.outdate_acknowledged();
+            }
+            let understands = learner.joined().levels.highest >= ACKNOWLEDGED_LEVEL;
+            if understands && learner.sync.is_up_to_date() && !learner.trust.is_observer() {
+                learner.send_acknowledged(core, *server);
             }
         }
     }
@@ -51,18 +49,20 @@ impl Leader {
     /// entries that the voter has lost.
     pub(super) fn admit_restored_voters(&mut self, core: &Core) {
         let is_safe = |restored: &LearnerLink, lost| {
-            let has_entry = |learner: &LearnerLink| learner.holds_epoch() && learner.acked >= lost;
+            let has_entry = |learner: &LearnerLink| {
+                learner.counts_in(Tally::HoldsEpoch) && learner.window.acked() >= lost
+            };
             let own = core.history.durable() >= lost;
-            self.confirmed_round(core) > restored.quorum_needed_after
+            self.confirmed_round(core) > restored.trust.quorum_needed_after()
                 && self.quorum.is_reached(|server| self.satisfies(core, own, server, has_entry))
         };
         let admitted = self
             .learners
             .iter()
-            .filter(|(_, learner)| learner.lost_entry.is_some_and(|lost| is_safe(learner, lost)));
+            .filter(|(_, learner)| learner.trust.lost_entry().is_some_and(|lost| is_safe(learner, lost)));
         let admitted: Vec<_> = admitted.map(|(server, _)| *server).collect();
         for (_, learner) in self.learners.iter_mut().filter(|(server, _)| admitted.contains(server)) {
-            learner.lost_entry = None;
+            learner.trust.allow_synchronisation();
         }
     }
 }
@@ -71,14 +71,11 @@ impl LearnerLink {
     /// Checks whether a joining voter lacks an entry that it once acknowledged. If so, the voter is treated as if it had
     /// lost its disk. `round` is the leader's last heartbeat round.
     pub(super) fn check_for_older_image(&mut self, core: &mut Core, peer: ServerId, tip: Zxid, round: u64) {
-        if self.counts_for_quorum
+        if self.counts_in(Tally::Joined)
             && let Some(&acknowledged) = core.acknowledged.by_voter().get(&peer)
             && tip < acknowledged
         {
-            self.counts_for_quorum = false;
-            self.may_have_lost_data = true;
-            self.lost_entry = Some(acknowledged);
-            self.quorum_needed_after = Some(round);
+            self.trust.record_lost_entry(acknowledged, round);
             core.event(ZabEvent::PeerLostWrites { peer, tip, acknowledged });
         }
     }

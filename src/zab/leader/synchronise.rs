@@ -5,10 +5,11 @@ use crate::types::{Epoch, LogEntry, ServerId, SnapshotChunk, Zxid};
 
 use super::super::core::Core;
 use super::super::history::entry_size;
-use super::super::message::{Body, SyncMode};
+use super::super::message::Body;
 use super::super::output::{ZabEvent, ZabOutput};
-use super::super::sync::{Decision, decide};
-use super::learner_link::{LearnerLink, SnapshotTransfer, SyncPhase};
+use super::super::sync::Decision;
+use super::sync_state::SyncPhase;
+use super::trust::Tally;
 use super::{Leader, LeaderStage};
 
 impl Leader {
@@ -24,53 +25,35 @@ impl Leader {
         // already received.
         let is_completing = self.completion.is_some_and(|ticket| !core.is_durable(ticket));
         for (server, learner) in &mut self.learners {
-            if let SyncPhase::Waiting { requested } = learner.phase
-                && !is_completing
-                && learner.lost_entry.is_none()
-                && if learner.observer { observers } else { followers }
+            if !is_completing
+                && learner.trust.lost_entry().is_none()
+                && (if learner.trust.is_observer() { observers } else { followers })
+                && let Some(decision) = learner.sync.decide(&core.history)
             {
-                let mode = match decide(&core.history, &learner.lineage, learner.needs_snapshot) {
+                let mode = match decision {
                     Decision::Sync(mode) => mode,
                     Decision::Wait(at_least) => {
-                        if !requested && core.history.delivered() >= at_least {
-                            learner.phase = SyncPhase::Waiting { requested: true };
+                        if core.history.delivered() >= at_least && learner.sync.request_snapshot() {
                             core.outputs.push_back(ZabOutput::SnapshotNeeded { at_least });
                         }
                         continue;
                     }
                 };
-                if learner.membership != *core.stable.membership() {
-                    learner.membership.clone_from(core.stable.membership());
-                    learner.send(core, *server, Body::Membership(Box::new(core.stable.membership().clone())));
-                }
+                learner.send_membership(core, *server);
                 if self.attendance.get(server).is_some_and(|it| it.starts_over) {
                     // Everything behind the next lost frame would be sent in vain.
-                    learner.window = 1;
+                    learner.window.begin_slow_start();
                 }
                 core.event(ZabEvent::LearnerSync { learner: *server, mode });
-                learner.send(core, *server, Body::Sync(mode));
-                learner.target = learner.limit(core);
-                learner.behind_since = Some(core.now);
-                learner.phase = match mode {
-                    SyncMode::Snapshot(zxid) => SyncPhase::Snapshot(SnapshotTransfer::new(zxid)),
-                    SyncMode::Diff(from) | SyncMode::Truncate(from) => {
-                        learner.acked = from;
-                        // Replies have waited while the learner joined the next epoch. Later commits must not overtake them.
-                        learner.send_replies(core, *server);
-                        SyncPhase::Streaming(from)
-                    }
-                };
+                learner.send_sync(core, *server, mode);
             }
-            if let SyncPhase::Snapshot(transfer) = &mut learner.phase
-                && !transfer.reading
-                && !transfer.finished
-                && transfer.chunks.len() < SnapshotTransfer::MAX_IN_FLIGHT
+            if let Some(transfer) = learner.sync.transfer_mut()
+                && let Some(offset) = transfer.begin_read()
             {
-                transfer.reading = true;
                 core.outputs.push_back(ZabOutput::ReadSnapshot {
                     learner: *server,
-                    zxid: transfer.zxid,
-                    offset: transfer.read,
+                    zxid: transfer.zxid(),
+                    offset,
                     limit: core.config.chunk,
                 });
             }
@@ -84,43 +67,37 @@ impl Leader {
         chunk: Option<SnapshotChunk>,
     ) {
         let Some(learner) = self.learners.get_mut(&server) else { return };
-        let SyncPhase::Snapshot(transfer) = &mut learner.phase else { return };
-        if !transfer.reading {
-            return;
-        }
+        let Some(transfer) = learner.sync.transfer_mut() else { return };
+        let Some(offset) = transfer.reading_at() else { return };
         let Some(chunk) = chunk else {
             // Forget the missing snapshot, so that a new one is taken when a learner needs it.
-            core.history.lose_snapshot(transfer.zxid);
+            core.history.lose_snapshot(transfer.zxid());
             self.drop_learner(core, server, "the snapshot that was being sent is gone");
             return;
         };
-        if (chunk.zxid, chunk.offset) != (transfer.zxid, transfer.read) {
+        if (chunk.zxid, chunk.offset) != (transfer.zxid(), offset) {
             return;
         }
         if chunk.bytes.is_empty() && !chunk.last {
             self.drop_learner(core, server, "the snapshot that was being sent is incomplete");
             return;
         }
-        transfer.reading = false;
-        transfer.finished = chunk.last;
-        transfer.read = transfer.read.saturating_add(chunk.bytes.len() as u64);
-        transfer.chunks.push_back(transfer.read);
+        transfer.record_sent(&chunk);
         learner.send(core, server, Body::Chunk(chunk));
     }
 
     pub(super) fn handle_chunk_saved(&mut self, core: &mut Core, from: ServerId, zxid: Zxid, through: u64) {
         let Some(learner) = self.learners.get_mut(&from) else { return };
-        if let SyncPhase::Snapshot(transfer) = &mut learner.phase
-            && transfer.zxid == zxid
-            && transfer.chunks.front() == Some(&through)
+        if let Some(transfer) = learner.sync.transfer_mut()
+            && transfer.is_next(zxid, through)
         {
-            transfer.chunks.pop_front();
-            learner.progress = core.now;
-            self.progress = core.now;
-            if transfer.finished && transfer.chunks.is_empty() {
-                learner.phase = SyncPhase::Streaming(zxid);
+            transfer.record_saved();
+            if transfer.is_complete() {
+                learner.sync.record_sent(zxid);
                 learner.record_acked(core.now, zxid);
             }
+            learner.record_progress(core.now);
+            self.progress = core.now;
         } else {
             self.expel(core, from, "it acknowledges a snapshot chunk that was not sent".to_owned());
         }
@@ -130,20 +107,19 @@ impl Leader {
         let established = self.is_established();
         let own = self.epoch();
         let Some(learner) = self.learners.get_mut(&from) else { return };
-        let Some(tip) = learner.new_leader.filter(|_| own == Some(epoch)) else {
+        let announced = if own == Some(epoch) { learner.sync.new_leader_tip() } else { None };
+        let Some(tip) = announced else {
             self.expel(core, from, "it acknowledges an epoch that was not announced".to_owned());
             return;
         };
-        learner.acked_new_leader = true;
-        learner.window = usize::MAX;
+        learner.sync.record_ack_new_leader();
+        learner.window.end_slow_start();
         self.attendance.entry(from).or_default().starts_over = false;
         learner.record_acked(core.now, tip);
-        // A learner that had lost data has now recovered all of it. But such a learner must not help to establish the
-        // leader, so it counts towards a quorum only if the leader is already established.
-        if learner.may_have_lost_data && learner.is_disk_known && established {
-            (learner.counts_for_quorum, learner.may_have_lost_data) = (true, false);
+        if established {
+            learner.trust.record_recovery();
         }
-        if learner.follows() {
+        if learner.counts_in(Tally::Follows) {
             self.attendance.entry(from).or_default().record(core, learner);
         }
         self.progress = core.now;
@@ -153,8 +129,7 @@ impl Leader {
     /// Establishes the leader once a quorum has its history and the epoch durably. The whole history is then committed.
     pub(super) fn establish(&mut self, core: &mut Core) {
         let LeaderStage::Synchronising { epoch, ticket } = self.stage else { return };
-        let holds_epoch = |server| self.satisfies(core, true, server, LearnerLink::holds_epoch);
-        if !core.is_durable(ticket) || !self.quorum.is_reached(holds_epoch) {
+        if !core.is_durable(ticket) || !self.is_quorum(core, Tally::HoldsEpoch) {
             return;
         }
         let tip = core.history.tip();
@@ -169,10 +144,10 @@ impl Leader {
         self.serves = true;
         self.progress = core.now;
         for (server, learner) in &mut self.learners {
-            if learner.acked_new_leader && learner.may_have_lost_data && learner.is_disk_known {
-                (learner.counts_for_quorum, learner.may_have_lost_data) = (true, false);
+            if learner.sync.has_acked_new_leader() {
+                learner.trust.record_recovery();
             }
-            if learner.follows() {
+            if learner.counts_in(Tally::Follows) {
                 self.attendance.entry(*server).or_default().record(core, learner);
             }
         }
@@ -198,7 +173,7 @@ impl Leader {
         let servers: Vec<_> = self.learners.keys().copied().collect();
         for server in servers {
             let Some(learner) = self.learners.get_mut(&server) else { continue };
-            if !matches!(&learner.phase, SyncPhase::Streaming(sent) if *sent == after) {
+            if !matches!(learner.sync.phase(), SyncPhase::Streaming(sent) if *sent == after) {
                 continue;
             }
             let limit = learner.limit(core);
@@ -218,14 +193,13 @@ impl Leader {
                 }
             } else if after >= core.history.base() {
                 // The next entries are in memory by now, or not committed yet.
-            } else if learner.new_leader.is_some() {
+            } else if learner.sync.new_leader_tip().is_some() {
                 self.drop_learner(core, server, "the log no longer has the entries that the learner needs");
             } else {
                 // The log was purged meanwhile, so only a snapshot helps. Restart the synchronisation on the same link.
-                learner.lineage.clone_from(core.history.lineage());
-                learner.lineage.truncate(after);
-                learner.phase = SyncPhase::Waiting { requested: false };
-                learner.needs_snapshot = true;
+                let mut lineage = core.history.lineage().clone();
+                lineage.truncate(after);
+                learner.sync.restart_with_snapshot(lineage);
             }
         }
     }
@@ -236,11 +210,11 @@ impl Leader {
             return;
         }
         let max_in_flight = core.config.max_in_flight();
-        let needs = self.learners.iter().filter_map(|(server, learner)| match learner.phase {
+        let needs = self.learners.iter().filter_map(|(server, learner)| match *learner.sync.phase() {
             SyncPhase::Streaming(sent)
                 if sent < core.history.base()
                     && sent < learner.limit(core)
-                    && learner.can_send(max_in_flight) =>
+                    && learner.window.can_send(max_in_flight) =>
             {
                 Some((*server, sent))
             }

@@ -21,10 +21,10 @@ use crate::quorum::Quorum;
 use crate::types::{DiskRecord, EnsembleId, Epoch, Membership, ServerId, VoterList};
 
 use super::super::core::Core;
-use super::super::message::Body;
 use super::super::output::{StepDownReason, ZabEvent};
 use super::super::{RoleState, Zab};
 use super::learner_link::LearnerLink;
+use super::trust::Tally;
 use super::{Leader, LeaderStage};
 
 impl Leader {
@@ -41,12 +41,12 @@ impl Leader {
         self.quorum.is_voter(server) || self.change.as_ref().is_some_and(|change| change.contains(server))
     }
 
-    /// Returns whether this server and the learners that satisfy `is` form the quorum for the next stage of the bid.
+    /// Returns whether this server and the learners that count in `tally` form the quorum for the next stage of the bid.
     ///
     /// A bid that introduces new voters also needs a quorum of them. If they do not respond within half the sync
     /// timeout, the bid continues without the change.
-    pub(super) fn has_quorum(&mut self, core: &Core, is: impl Fn(&LearnerLink) -> bool) -> bool {
-        let has = |server| self.satisfies(core, true, server, &is);
+    pub(super) fn has_quorum(&mut self, core: &Core, tally: Tally) -> bool {
+        let has = |server| self.satisfies(core, true, server, |learner| learner.counts_in(tally));
         if !self.quorum.is_reached(has) {
             return false;
         }
@@ -64,9 +64,9 @@ impl Leader {
     /// Decides which voters the epoch starts with, and persists them before the epoch itself is persisted.
     pub(super) fn choose_voters(&mut self, core: &mut Core, epoch: Epoch) {
         let own = core.stable.membership();
-        let counted = self.learners.values().filter(|learner| learner.counts_for_quorum);
+        let counted = self.learners.values().filter(|learner| learner.counts_in(Tally::Joined));
         let mut known =
-            own.ensemble.into_iter().chain(counted.filter_map(|learner| learner.membership.ensemble));
+            own.ensemble.into_iter().chain(counted.filter_map(|learner| learner.membership().ensemble));
         let founded = known.find(|id| !id.is_copy());
         let ensemble = Some(founded.unwrap_or_else(|| EnsembleId::draw(own.ensemble, core.rng.next_u64())));
         let mut membership = if let Some(change) = self.change.take() {
@@ -97,13 +97,12 @@ impl Leader {
         // 2. The learner has been synced on this link. Replaced data is recorded only then, because until then the old
         //    data may return, for example if its volume was just not mounted. Such a learner is recorded even if its
         //    report is late. Otherwise `admit_disks` would start new epochs endlessly.
-        let stored = self
-            .learners
-            .iter_mut()
-            .filter(|(_, learner)| learner.serves || (learner.has_reported() && learner.is_disk_known));
+        let stored = self.learners.iter_mut().filter(|(_, learner)| {
+            learner.sync.serves() || (learner.sync.has_reported() && learner.trust.is_disk_known())
+        });
         let learners = stored.map(|(server, learner)| {
-            learner.is_disk_known = true;
-            (*server, learner.disk)
+            learner.trust.record_disk();
+            (*server, learner.joined().disk)
         });
         for (server, disk) in learners.chain([(core.config.server, core.stable.disk_id())]) {
             if votes(server) && disks.get(&server).is_none_or(|known| known.disk != disk) {
@@ -119,14 +118,16 @@ impl Leader {
         let LeaderStage::Established { epoch } = self.stage else { return };
         let known = core.stable.membership();
         let is_first = |(server, learner): &(&ServerId, &LearnerLink)| {
-            learner.holds_epoch() && !known.disks.contains_key(server) && known.voters.contains(**server)
+            learner.counts_in(Tally::HoldsEpoch)
+                && !known.disks.contains_key(server)
+                && known.voters.contains(**server)
         };
         let mut first = self.learners.iter().filter(is_first).peekable();
         if known.previous.is_some() || self.completion.is_some() || first.peek().is_none() {
             return;
         }
         let mut membership = known.clone();
-        let record = |learner: &LearnerLink| DiskRecord { disk: learner.disk, since: epoch };
+        let record = |learner: &LearnerLink| DiskRecord { disk: learner.joined().disk, since: epoch };
         membership.disks.extend(first.map(|(server, learner)| (*server, record(learner))));
         core.set_membership(membership);
         self.send_membership(core);
@@ -135,16 +136,17 @@ impl Leader {
     /// Sends the membership to the learners that were sent an earlier one.
     fn send_membership(&mut self, core: &mut Core) {
         for (server, learner) in &mut self.learners {
-            if learner.was_sent_voters() && learner.membership != *core.stable.membership() {
-                learner.membership.clone_from(core.stable.membership());
-                learner.send(core, *server, Body::Membership(Box::new(core.stable.membership().clone())));
+            if learner.sync.was_sent_voters() {
+                learner.send_membership(core, *server);
             }
         }
     }
 
     /// Starts the next epoch if a synced voter has new data. A recorded disk id is replaced only when an epoch starts.
     pub(super) fn admit_disks(&mut self, core: &mut Core) {
-        let waits = |learner: &LearnerLink| learner.up_to_date && !learner.observer && !learner.is_disk_known;
+        let waits = |learner: &LearnerLink| {
+            learner.sync.is_up_to_date() && !learner.trust.is_observer() && !learner.trust.is_disk_known()
+        };
         if self.is_established()
             && core.stable.membership().previous.is_none()
             && self.learners.iter().any(|(server, learner)| waits(learner) && self.quorum.is_voter(*server))
@@ -161,7 +163,9 @@ impl Leader {
             return;
         }
         if core.stable.membership().previous.is_some() {
-            let knows = |learner: &LearnerLink| learner.up_to_date && learner.membership.previous.is_none();
+            let knows = |learner: &LearnerLink| {
+                learner.sync.is_up_to_date() && learner.membership().previous.is_none()
+            };
             let voters = Quorum::from(&core.stable.membership().voters);
             if voters.is_reached(|server| self.satisfies(core, true, server, knows)) {
                 core.complete_voter_change();
@@ -178,7 +182,7 @@ impl Leader {
 
     pub(super) fn handle_membership(&mut self, from: ServerId, membership: Membership) {
         if let Some(learner) = self.learners.get_mut(&from) {
-            learner.membership = membership;
+            learner.record_membership(membership);
         }
     }
 
@@ -196,8 +200,9 @@ impl Leader {
     pub(in crate::zab) fn common_level(&self, core: &Core) -> Option<u16> {
         let Membership { voters, previous, .. } = core.stable.membership();
         let mut voters = voters.iter().chain(previous.iter().flat_map(VoterList::iter));
-        let all_synced = voters.all(|voter| self.satisfies(core, true, voter.server, |l| l.up_to_date));
-        let levels = self.learners.values().map(|learner| learner.levels.highest);
+        let all_synced = voters
+            .all(|voter| self.satisfies(core, true, voter.server, |learner| learner.sync.is_up_to_date()));
+        let levels = self.learners.values().map(|learner| learner.joined().levels.highest);
         all_synced.then(|| levels.fold(core.config.levels.highest, u16::min))
     }
 }
@@ -206,6 +211,6 @@ impl Zab {
     /// Returns the highest feature level that a connected learner supports. Leader only.
     pub(crate) fn highest_level_of(&self, learner: ServerId) -> Option<u16> {
         let RoleState::Leader(leader) = &self.role else { return None };
-        leader.learners.get(&learner).map(|learner| learner.levels.highest)
+        leader.learners.get(&learner).map(|learner| learner.joined().levels.highest)
     }
 }
