@@ -227,6 +227,39 @@ impl Body {
         };
         payload + 64
     }
+
+    /// Returns the name of the message, for error messages.
+    pub(super) const fn name(&self) -> &'static str {
+        match self {
+            Self::Join(_) => "Join",
+            Self::LeaderInfo { .. } => "LeaderInfo",
+            Self::AckEpoch(_) => "AckEpoch",
+            Self::Membership(_) => "Membership",
+            Self::Sync(_) => "Sync",
+            Self::Conflict { .. } => "Conflict",
+            Self::Chunk(_) => "Chunk",
+            Self::ChunkSaved { .. } => "ChunkSaved",
+            Self::Propose { .. } => "Propose",
+            Self::Inform { .. } => "Inform",
+            Self::Ack { .. } => "Ack",
+            Self::Commit { .. } => "Commit",
+            Self::NewLeader { .. } => "NewLeader",
+            Self::AckNewLeader { .. } => "AckNewLeader",
+            Self::UpToDate { .. } => "UpToDate",
+            Self::HandOver { .. } => "HandOver",
+            Self::Forward { .. } => "Forward",
+            Self::Reply { .. } => "Reply",
+            Self::ForwardUrgent { .. } => "ForwardUrgent",
+            Self::ReplyUrgent { .. } => "ReplyUrgent",
+            Self::SentCount { .. } => "SentCount",
+            Self::Ping { .. } => "Ping",
+            Self::Pong { .. } => "Pong",
+            Self::Reset => "Reset",
+            Self::NotLeading => "NotLeading",
+            Self::Refused(_) => "Refused",
+            Self::Acknowledged(_) => "Acknowledged",
+        }
+    }
 }
 
 /// Returns the size of a request for flow control, in bytes. The size is above zero even for an empty request.
@@ -237,6 +270,10 @@ pub(super) fn request_size(payload: &Bytes) -> usize {
 /// How many bytes of a learner's requests may wait for the leader. That is about 1,300 small writes. With a larger
 /// window, no write would be executed sooner, and a client with a single write would wait behind all the queued requests.
 pub(super) const REQUEST_WINDOW: u64 = 128 << 10;
+
+/// How many bytes of requests a learner may queue. The leader uses the same limit for each learner, plus the bytes that
+/// may be in flight.
+pub(super) const MAX_WAITING_BYTES: usize = 64 << 20;
 
 /// How long a server waits for other servers. Leader and learner report these timeouts to each other. A learner uses the
 /// longer value of each timeout; a leader uses the longer `init`, and its own `sync`. So a slow disk does not break their

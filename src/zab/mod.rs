@@ -114,9 +114,7 @@ impl Zab {
             self.core.outputs.push_back(ZabOutput::SteppedDown { reason: StepDownReason::MustNotLead });
             return;
         }
-        let mut leader = Box::new(Leader::new(&mut self.core));
-        leader.from_copy = from_copy;
-        self.role = RoleState::Leader(leader);
+        self.role = RoleState::Leader(Box::new(Leader::new(&mut self.core, from_copy)));
     }
 
     /// Ends the current role and follows `leader`. A server without a vote observes it.

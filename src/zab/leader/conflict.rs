@@ -26,7 +26,7 @@ impl Leader {
             return self.expel(core, from, what);
         }
         let conflict = core.conflict(from, epoch, common);
-        learner.sync.record_conflict(self.round, conflict);
+        learner.sync.record_conflict(self.rounds.last(), conflict);
         core.event(ZabEvent::Conflict(conflict));
     }
 
@@ -54,7 +54,7 @@ impl Leader {
             }
             return Ok(());
         }
-        if self.quorum.is_reached(|server| all.iter().any(|(other, _)| *other == server)) {
+        if self.voters.quorum().is_reached(|server| all.iter().any(|(other, _)| *other == server)) {
             return Err(StepDownReason::Conflict(*first));
         }
         Ok(())
@@ -75,7 +75,7 @@ impl Leader {
             self.newer_servers.remove(&from);
             return false;
         }
-        let since = *self.newer_servers.entry(from).or_insert(self.round);
+        let since = *self.newer_servers.entry(from).or_insert(self.rounds.last());
         if self.confirmed_round(core) <= Some(since) {
             return false;
         }

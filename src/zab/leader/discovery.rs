@@ -27,7 +27,7 @@ impl Leader {
         mut join: Join,
     ) -> Result<(), StepDownReason> {
         // The learner may not know yet that it has a vote.
-        join.observer &= !self.may_vote(from);
+        join.observer &= !self.voters.may_vote(from);
         if let Some(old) = self.learners.get(&from) {
             // A delayed or duplicated Join: the learner has opened a newer link since.
             let old = old.link.id();
@@ -53,16 +53,16 @@ impl Leader {
         join.may_have_lost_data &= !is_cofounder;
         let evidence = Evidence {
             recorded: core.stable.membership().disks.get(&from),
-            is_voter: self.quorum.is_voter(from),
+            is_voter: self.voters.quorum().is_voter(from),
             is_cofounder,
             is_established: self.is_established(),
             is_nothing_committed: self.is_nothing_committed(core),
         };
-        let trust = Trust::new(&join, is_disk_known(&join, &evidence), self.round);
+        let trust = Trust::new(&join, is_disk_known(&join, &evidence), self.rounds.last());
         let mut learner = LearnerLink::new(link, core.now, join, trust);
         let is_new = self.opened_links.insert(from, id);
         if !is_new {
-            learner.sync.doubt_join(self.round);
+            learner.sync.doubt_join(self.rounds.last());
         }
         self.remove_learner(from);
         self.learners.insert(from, learner);
@@ -78,7 +78,7 @@ impl Leader {
     /// that Join. Only an answer to a later round is certain to be no copy.
     pub(super) fn confirm_link(&mut self, core: &mut Core, from: ServerId, since: u64, body: &Body) {
         match *body {
-            Body::Pong { round, received: 0 } if since < round && round <= self.round => {
+            Body::Pong { round, received: 0 } if since < round && round <= self.rounds.last() => {
                 if let Some(learner) = self.learners.get_mut(&from) {
                     learner.sync.confirm_join();
                     learner.record_heard(core.now);
@@ -145,14 +145,14 @@ impl Leader {
         let epoch = self.from_copy.map_or(epoch, |least| least.max(epoch));
         let ticket = core.promise(epoch, None);
         self.stage = LeaderStage::Promising { epoch, ticket };
-        self.progress = core.now;
+        self.progress.advance(core.now);
         Ok(())
     }
 
     /// Announces the epoch to all learners that have joined. This server's own promise must already be durable.
     pub(super) fn announce_epoch(&mut self, core: &mut Core, epoch: Epoch) {
         self.stage = LeaderStage::Gathering { epoch };
-        self.progress = core.now;
+        self.progress.advance(core.now);
         let joined =
             self.learners.iter().filter(|(_, learner)| matches!(learner.sync.phase(), SyncPhase::Joined));
         let servers: Vec<_> = joined.map(|(server, _)| *server).collect();
@@ -176,14 +176,14 @@ impl Leader {
             return Ok(());
         }
         let tip = ack.lineage.tip();
-        learner.check_for_older_image(core, from, tip, self.round);
-        learner.trust.record_promise(ack.promise, self.round);
+        learner.check_for_older_image(core, from, tip, self.rounds.last());
+        learner.trust.record_promise(ack.promise, self.rounds.last());
         learner.sync.record_history(ack.lineage);
         learner.record_progress(core.now);
         let counts = learner.counts_in(Tally::Joined);
         if let LeaderStage::Gathering { epoch } = self.stage {
             // This voter may have committed entries that this server lacks.
-            let votes = counts && self.quorum.is_voter(from);
+            let votes = counts && self.voters.quorum().is_voter(from);
             if votes && (ack.current, tip) > (core.stable.current(), core.history.tip()) {
                 return Err(StepDownReason::LessRecent(from));
             }
@@ -199,7 +199,7 @@ impl Leader {
             self.choose_voters(core, epoch);
             let ticket = core.enter_epoch(epoch);
             self.stage = LeaderStage::Synchronising { epoch, ticket };
-            self.progress = core.now;
+            self.progress.advance(core.now);
         }
     }
 
@@ -210,9 +210,10 @@ impl Leader {
     /// promises arrived. An answer on the same link shows that the learner has not restarted. If a single learner
     /// completes the quorum, no heartbeat is needed, because this server promised first.
     fn confirm_promises(&mut self, core: &mut Core) -> bool {
-        let change = self.change.as_ref().map(Quorum::from);
+        let change = self.voters.change().map(Quorum::from);
         let is_quorum = |has: &dyn Fn(ServerId) -> bool| {
-            self.quorum.is_reached(has) && change.as_ref().is_none_or(|change| change.is_reached(has))
+            self.voters.quorum().is_reached(has)
+                && change.as_ref().is_none_or(|change| change.is_reached(has))
         };
         let promises = || {
             self.learners
@@ -226,7 +227,7 @@ impl Leader {
                 let held = |learner: &LearnerLink| learner.held_promise_after(last);
                 is_quorum(&|server| self.satisfies(core, true, server, held))
             });
-        if !is_confirmed && promises().any(|(_, round)| round == self.round) {
+        if !is_confirmed && promises().any(|(_, round)| round == self.rounds.last()) {
             self.send_heartbeats(core);
         }
         is_confirmed
@@ -236,7 +237,7 @@ impl Leader {
     /// some servers had already promised the same epoch to another bid. The next bid uses a later epoch.
     pub(super) fn check_promises(&self, core: &Core) -> Result<(), StepDownReason> {
         let is_stuck = matches!(self.stage, LeaderStage::Gathering { .. })
-            && self.change.is_none()
+            && self.voters.change().is_none()
             && self.is_quorum(core, Tally::Answered)
             && !self.is_quorum(core, Tally::Promised);
         if is_stuck { Err(StepDownReason::NoQuorum) } else { Ok(()) }

@@ -4,9 +4,12 @@ mod broadcast;
 mod conflict;
 mod discovery;
 mod forwarding;
+mod heartbeats;
+mod laggards;
 mod learner_link;
 mod opened_links;
 mod progress;
+mod requests;
 mod restored_disks;
 mod send_window;
 mod sync_state;
@@ -14,25 +17,23 @@ mod synchronise;
 mod trust;
 mod voters;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 
-use bytes::Bytes;
-
-use crate::quorum::Quorum;
 use crate::types::{Epoch, LeadershipId, ServerId, Time, VoterList, Zxid};
 
 use super::core::Core;
 use super::link::Admission;
 use super::message::{Body, JoinRefusal, LinkId, ZabMessage};
-use super::output::{
-    Confirmation, LearnerProgress, ProposeError, StepDownReason, Ticket, ZabEvent, ZabOutput,
-};
+use super::output::{LearnerProgress, ProposeError, StepDownReason, Ticket, ZabEvent, ZabOutput};
 
+use self::heartbeats::Rounds;
 use self::learner_link::LearnerLink;
 use self::opened_links::OpenedLinks;
-use self::progress::Attendance;
+use self::progress::Progress;
+use self::requests::RequestPace;
 use self::sync_state::SyncPhase;
 use self::trust::Tally;
+use self::voters::Voters;
 
 /// A leader, or a server that bids for leadership.
 #[derive(Clone, Hash, Debug)]
@@ -43,34 +44,13 @@ pub(super) struct Leader {
     /// The id of this bid. A bid is one attempt to establish an epoch.
     leadership: LeadershipId,
     /// The lowest epoch for this bid, if it founds an ensemble from a copy.
-    pub(super) from_copy: Option<Epoch>,
-    /// The quorum rule by which promises and acknowledgements are counted.
-    quorum: Quorum,
-    /// The new voters that this bid introduces, if any.
-    change: Option<VoterList>,
-    /// The write that completes a change of the voters. Once it is durable, only the new voters count for a quorum.
-    /// The leader then sends the final membership to the learners that still have an earlier one.
-    completion: Option<Ticket>,
+    from_copy: Option<Epoch>,
+    voters: Voters,
     learners: BTreeMap<ServerId, LearnerLink>,
     opened_links: OpenedLinks,
-    /// An entry for each member that has joined. It stays after the member's link is dropped.
-    attendance: BTreeMap<ServerId, Attendance>,
-    /// Whether no quorum has made progress between the last two heartbeats.
-    misses_quorum: bool,
-    /// When the bid last made progress: it entered a stage, or the synchronisation of a learner advanced.
-    progress: Time,
-    /// Since when too few learners have been connected for a quorum. A slow disk or link extends a bid's timeout, but
-    /// without a quorum the bid still ends after `init_timeout`. `None` if a quorum is connected, or if the timeout is
-    /// not extended.
-    lacks_quorum_since: Option<Time>,
+    progress: Progress,
     next_tick: Time,
-    /// The round of the last heartbeat. Each heartbeat increments it. It starts at a random number, because a link
-    /// can outlast a bid, and an answer to a heartbeat of that bid must not confirm this one.
-    round: u64,
-    /// The latest leadership confirmation requested since the last heartbeat.
-    requested: Option<Confirmation>,
-    /// Pending leadership confirmations, each with the heartbeat round that a quorum must answer.
-    pending_confirmations: VecDeque<(u64, Confirmation)>,
+    rounds: Rounds,
     /// The learner for which the log was last read.
     last_read_for: Option<ServerId>,
     /// Servers whose history has a newer epoch than this leader's. The value is the last heartbeat round before the
@@ -79,10 +59,7 @@ pub(super) struct Leader {
     /// Whether an acknowledgement arrived, or a write of this server became durable, since the commit point was last
     /// computed.
     recount: bool,
-    /// Whether the processing of forwarded requests is paused, for backpressure.
-    holds_requests: bool,
-    /// When requests of learners were last processed.
-    requests_processed_at: Option<Time>,
+    requests: RequestPace,
     /// Whether the last flush found all learners up to date and no change of the voters, and only messages of the broadcast
     /// have arrived since. An established leader then has nothing to do but the broadcast.
     is_steady: bool,
@@ -105,32 +82,25 @@ enum LeaderStage {
 }
 
 impl Leader {
-    pub(super) fn new(core: &mut Core) -> Self {
-        (core.successor, core.lost) = (None, None);
+    pub(super) fn new(core: &mut Core, from_copy: Option<Epoch>) -> Self {
+        core.successor = None;
+        core.lost = None;
         let leadership = LeadershipId::new(core.rng.next_u64());
         Self {
             stage: LeaderStage::Discovering,
             serves: false,
             leadership,
-            from_copy: None,
-            quorum: core.stable.quorum().clone(),
-            change: None,
-            completion: None,
+            from_copy,
+            voters: Voters::new(core),
             learners: BTreeMap::new(),
             opened_links: OpenedLinks::default(),
-            attendance: BTreeMap::new(),
-            misses_quorum: false,
-            progress: core.now,
-            lacks_quorum_since: None,
+            progress: Progress::new(core.now),
             next_tick: core.now + core.config.heartbeat,
-            round: leadership.number() >> 32,
-            requested: None,
-            pending_confirmations: VecDeque::new(),
+            rounds: Rounds::new(leadership),
             last_read_for: None,
             newer_servers: BTreeMap::new(),
             recount: false,
-            holds_requests: false,
-            requests_processed_at: None,
+            requests: RequestPace::default(),
             is_steady: false,
         }
     }
@@ -166,7 +136,7 @@ impl Leader {
         }
         learner.record_heard(core.now);
         if learner.counts_in(Tally::Joined) {
-            self.attendance.entry(from).or_default().record(core, learner);
+            self.progress.record_alive(core, from, learner);
         }
         match (body, sequence > 0) {
             (Body::AckEpoch(ack), true) => self.handle_ack_epoch(core, from, ack),
@@ -215,7 +185,7 @@ impl Leader {
                 Ok(())
             }
             (body, _) => {
-                self.expel(core, from, format!("a leader does not expect {}", kind(&body)));
+                self.expel(core, from, format!("a leader does not expect {}", body.name()));
                 Ok(())
             }
         }
@@ -247,7 +217,8 @@ impl Leader {
         }
         // This comes first, so that the learners hear that the leadership has ended, and not only their links.
         self.check_quorum(core)?;
-        (self.next_tick, self.is_steady) = (core.now + core.config.heartbeat, false);
+        self.next_tick = core.now + core.config.heartbeat;
+        self.is_steady = false;
         self.drop_laggards(core);
         self.check_vote(core)?;
         self.send_heartbeats(core);
@@ -267,7 +238,7 @@ impl Leader {
     /// Returns the time at which this leader steps down if its disk still hangs. There is such a deadline only if
     /// the leader serves, and a committed entry is not yet durable on its own disk.
     fn disk_deadline(&self, core: &Core) -> Option<Time> {
-        core.disk_deadline().filter(|_| self.serves)
+        if self.serves { core.disk_deadline() } else { None }
     }
 
     /// Processes all inputs since the last call, and produces the outputs that follow.
@@ -297,7 +268,7 @@ impl Leader {
             learner.sync.is_up_to_date() && matches!(learner.sync.phase(), SyncPhase::Streaming(_))
         };
         self.is_steady = self.is_established()
-            && self.completion.is_none()
+            && self.voters.completion().is_none()
             && core.stable.membership().previous.is_none()
             && self.learners.values().all(streams);
         Ok(())
@@ -306,7 +277,7 @@ impl Leader {
     /// Checks how the parts fit together, in builds with debug assertions.
     fn assert_consistent(&self) {
         if cfg!(debug_assertions) {
-            debug_assert!(self.serves || !self.is_established() && self.pending_confirmations.is_empty());
+            debug_assert!(self.serves || !self.is_established() && !self.rounds.has_pending());
             for learner in self.learners.values() {
                 debug_assert!(!learner.counts_in(Tally::Joined) || learner.trust.is_disk_known());
                 debug_assert!(!learner.counts_in(Tally::Promised) || learner.sync.has_reported());
@@ -316,7 +287,9 @@ impl Leader {
                 );
                 debug_assert!(!learner.sync.serves() || self.serves);
                 debug_assert!(!learner.sync.is_up_to_date() || self.is_established());
-                debug_assert!(learner.round().max(learner.trust.promise_round().unwrap_or(0)) <= self.round);
+                debug_assert!(
+                    learner.round().max(learner.trust.promise_round().unwrap_or(0)) <= self.rounds.last()
+                );
             }
         }
     }
@@ -333,26 +306,24 @@ impl Leader {
     /// gain or lose their votes, so their clients do not notice. All other learners are dropped. Entries that were
     /// already proposed become part of the history that the epoch starts with.
     fn start_next_epoch(&mut self, core: &mut Core, change: Option<VoterList>) {
-        self.change = change;
+        self.voters.begin_bid(change);
         self.leadership = LeadershipId::new(core.rng.next_u64());
         self.stage = LeaderStage::Discovering;
-        self.progress = core.now;
+        self.progress.advance(core.now);
         let late = self.learners.iter().filter(|(_, learner)| !learner.sync.is_up_to_date());
         let late: Vec<_> = late.map(|(server, _)| *server).collect();
         for server in late {
             self.drop_learner(core, server, "the next epoch begins");
         }
-        let mut learners = std::mem::take(&mut self.learners);
-        for (server, learner) in &mut learners {
-            learner.start_next_epoch(self.may_vote(*server));
+        for (server, learner) in &mut self.learners {
+            learner.start_next_epoch(self.voters.may_vote(*server));
         }
-        self.learners = learners;
     }
 
     /// Refuses the learners that are no longer members.
     pub(super) fn refuse_removed(&mut self, core: &mut Core) {
-        self.attendance
-            .retain(|server, _| core.config.members.contains(server) || self.quorum.is_voter(*server));
+        self.progress
+            .retain(|server| core.config.members.contains(&server) || self.voters.quorum().is_voter(server));
         let servers = self.learners.keys().copied();
         let removed: Vec<_> = servers.filter(|server| !core.config.members.contains(server)).collect();
         for server in removed {
@@ -415,26 +386,6 @@ impl Leader {
         self.leadership
     }
 
-    pub(super) fn reply(&mut self, core: &Core, to: ServerId, payload: Bytes) {
-        if let Some(learner) = self.learners.get_mut(&to).filter(|learner| learner.sync.serves()) {
-            learner.forwarding.push_reply(core.history.committed(), payload);
-        }
-    }
-
-    pub(super) const fn hold_requests(&mut self, hold: bool) {
-        self.holds_requests = hold;
-    }
-
-    pub(super) fn reply_urgent(&self, core: &mut Core, to: ServerId, payload: Bytes) {
-        if let Some(learner) = self.learners.get(&to).filter(|learner| learner.sync.serves()) {
-            core.send(to, learner.link.unnumbered(Body::ReplyUrgent { payload }));
-        }
-    }
-
-    pub(super) const fn confirm(&mut self, confirmation: Confirmation) {
-        self.requested = Some(confirmation);
-    }
-
     /// Returns the oldest zxid that a learner still needs: either the snapshot at that zxid, or the log after it.
     pub(super) fn oldest_needed_zxid(&self) -> Option<Zxid> {
         let needs = self.learners.values().filter_map(|learner| match learner.sync.phase() {
@@ -468,7 +419,7 @@ impl Leader {
     pub(super) fn learners(&self) -> impl Iterator<Item = LearnerProgress> + '_ {
         self.learners.iter().map(|(server, learner)| LearnerProgress {
             server: *server,
-            voting: learner.counts_in(Tally::Joined) && self.quorum.is_voter(*server),
+            voting: learner.counts_in(Tally::Joined) && self.voters.quorum().is_voter(*server),
             synced: learner.sync.is_up_to_date(),
             acknowledged: learner.window.acked(),
             last_heard: learner.heard(),
@@ -500,7 +451,8 @@ impl Leader {
 
     /// Returns whether this server and the learners that count in `tally` are a quorum.
     fn is_quorum(&self, core: &Core, tally: Tally) -> bool {
-        self.quorum
+        self.voters
+            .quorum()
             .is_reached(|server| self.satisfies(core, true, server, |learner| learner.counts_in(tally)))
     }
 
@@ -509,51 +461,12 @@ impl Leader {
     fn satisfies(&self, core: &Core, own: bool, server: ServerId, is: impl Fn(&LearnerLink) -> bool) -> bool {
         if server == core.config.server { own } else { self.learners.get(&server).is_some_and(is) }
     }
-}
 
-impl Leader {
     /// Applies `change` to every stored time.
     pub(super) fn each_time(&mut self, mut change: impl FnMut(&mut Time)) {
-        change(&mut self.progress);
         change(&mut self.next_tick);
-        self.lacks_quorum_since.iter_mut().for_each(&mut change);
-        self.requests_processed_at.iter_mut().for_each(&mut change);
-        for Attendance { heard, followed, .. } in self.attendance.values_mut() {
-            heard.iter_mut().chain(followed).for_each(&mut change);
-        }
+        self.progress.each_time(&mut change);
+        self.requests.each_time(&mut change);
         self.learners.values_mut().for_each(|learner| learner.each_time(&mut change));
-    }
-}
-
-/// Returns the name of the message, for error messages.
-pub(super) const fn kind(body: &Body) -> &'static str {
-    match body {
-        Body::Join(_) => "Join",
-        Body::LeaderInfo { .. } => "LeaderInfo",
-        Body::AckEpoch(_) => "AckEpoch",
-        Body::Membership(_) => "Membership",
-        Body::Sync(_) => "Sync",
-        Body::Conflict { .. } => "Conflict",
-        Body::Chunk(_) => "Chunk",
-        Body::ChunkSaved { .. } => "ChunkSaved",
-        Body::Propose { .. } => "Propose",
-        Body::Inform { .. } => "Inform",
-        Body::Ack { .. } => "Ack",
-        Body::Commit { .. } => "Commit",
-        Body::NewLeader { .. } => "NewLeader",
-        Body::AckNewLeader { .. } => "AckNewLeader",
-        Body::UpToDate { .. } => "UpToDate",
-        Body::HandOver { .. } => "HandOver",
-        Body::Forward { .. } => "Forward",
-        Body::Reply { .. } => "Reply",
-        Body::ForwardUrgent { .. } => "ForwardUrgent",
-        Body::ReplyUrgent { .. } => "ReplyUrgent",
-        Body::SentCount { .. } => "SentCount",
-        Body::Ping { .. } => "Ping",
-        Body::Pong { .. } => "Pong",
-        Body::Reset => "Reset",
-        Body::NotLeading => "NotLeading",
-        Body::Refused(_) => "Refused",
-        Body::Acknowledged(_) => "Acknowledged",
     }
 }

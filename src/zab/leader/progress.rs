@@ -14,22 +14,78 @@ use super::sync_state::SyncPhase;
 use super::trust::Tally;
 use super::{Leader, LeaderStage};
 
+/// The evidence that a leader still gets something done.
+#[derive(Clone, Hash, Debug)]
+pub(super) struct Progress {
+    /// An entry for each member that has joined. It stays after the member's link is dropped.
+    attendance: BTreeMap<ServerId, Attendance>,
+    /// Whether no quorum has made progress between the last two heartbeats.
+    misses_quorum: bool,
+    /// When the bid last made progress: it entered a stage, or the synchronisation of a learner advanced.
+    advanced: Time,
+    /// Since when too few learners have been connected for a quorum. A slow disk or link extends a bid's timeout, but
+    /// without a quorum the bid still ends after `init_timeout`. `None` if a quorum is connected, or if the timeout is
+    /// not extended.
+    lacks_quorum_since: Option<Time>,
+}
+
+impl Progress {
+    pub(super) const fn new(now: Time) -> Self {
+        Self { attendance: BTreeMap::new(), misses_quorum: false, advanced: now, lacks_quorum_since: None }
+    }
+
+    /// Records that the bid has made progress.
+    pub(super) const fn advance(&mut self, now: Time) {
+        self.advanced = now;
+    }
+
+    pub(super) fn record_alive(&mut self, core: &Core, server: ServerId, learner: &LearnerLink) {
+        self.attendance.entry(server).or_default().record(core, learner);
+    }
+
+    pub(super) fn record_synchronised(&mut self, server: ServerId) {
+        self.attendance.entry(server).or_default().starts_over = false;
+    }
+
+    /// Forgets all servers but those to `keep`.
+    pub(super) fn retain(&mut self, keep: impl Fn(ServerId) -> bool) {
+        self.attendance.retain(|server, _| keep(*server));
+    }
+
+    /// Applies `change` to every stored time.
+    pub(super) fn each_time(&mut self, mut change: impl FnMut(&mut Time)) {
+        change(&mut self.advanced);
+        self.lacks_quorum_since.iter_mut().for_each(&mut change);
+        for Attendance { heard, followed, .. } in self.attendance.values_mut() {
+            heard.iter_mut().chain(followed).for_each(&mut change);
+        }
+    }
+
+    pub(super) const fn advanced(&self) -> Time {
+        self.advanced
+    }
+
+    pub(super) fn starts_over(&self, server: ServerId) -> bool {
+        self.attendance.get(&server).is_some_and(|it| it.starts_over)
+    }
+}
+
 /// What a leader knows about a server beyond its current link.
 #[derive(Clone, Copy, Hash, Debug, Default)]
-pub(super) struct Attendance {
+struct Attendance {
     /// When it last sent a message, except during an ordinary synchronisation.
-    pub(super) heard: Option<Time>,
+    heard: Option<Time>,
     /// When it last followed this leader, with no message to it overdue.
-    pub(super) followed: Option<Time>,
+    followed: Option<Time>,
     /// Whether its last synchronisation broke off with frames in flight to or from it, and none has completed since.
-    pub(super) starts_over: bool,
+    starts_over: bool,
     /// The size of the frames to it, until the host takes it to probe the link.
     undelivered: Option<usize>,
 }
 
 impl Attendance {
     /// Records that a learner is alive.
-    pub(super) fn record(&mut self, core: &Core, learner: &LearnerLink) {
+    fn record(&mut self, core: &Core, learner: &LearnerLink) {
         if learner.counts_in(Tally::Follows) || self.starts_over {
             self.heard = Some(core.now);
         }
@@ -57,7 +113,7 @@ impl Leader {
         let followed = self.last_quorum(core, |voter| voter.followed).unwrap_or(Time::ZERO);
         let heartbeat = core.config.heartbeat;
         // A leader that is late itself has sent nothing to answer.
-        self.misses_quorum = followed + heartbeat.saturating_mul(3) / 2 < self.next_tick;
+        self.progress.misses_quorum = followed + heartbeat.saturating_mul(3) / 2 < self.next_tick;
         if followed + core.config.sync_timeout > core.now {
             Ok(())
         } else if heard > Some(followed + core.config.sync_timeout / 4) {
@@ -68,13 +124,13 @@ impl Leader {
     }
 
     pub(in crate::zab) const fn misses_quorum(&self) -> bool {
-        self.misses_quorum
+        self.progress.misses_quorum
     }
 
     /// Gives a bid more time because messages have reached `learner`, unless that learner keeps starting over.
     pub(super) fn record_bid_progress(&mut self, core: &Core, learner: ServerId) {
-        if !self.is_established() && !self.attendance.get(&learner).is_some_and(|it| it.starts_over) {
-            self.progress = core.now;
+        if !self.is_established() && !self.progress.starts_over(learner) {
+            self.progress.advance(core.now);
         }
     }
 
@@ -85,7 +141,7 @@ impl Leader {
             && !learner.sync.has_acked_new_leader()
             && let Some(frames) = learner.link.undelivered()
         {
-            let attendance = self.attendance.entry(server).or_default();
+            let attendance = self.progress.attendance.entry(server).or_default();
             attendance.starts_over = true;
             attendance.undelivered = Some(frames.len);
         }
@@ -93,13 +149,14 @@ impl Leader {
         let lacks_answer =
             matches!(learner.sync.phase(), SyncPhase::Informed) && !learner.link.has_in_flight();
         if lacks_answer && !self.is_established() {
-            self.attendance.entry(server).or_default().starts_over = true;
+            self.progress.attendance.entry(server).or_default().starts_over = true;
         }
         Some(learner)
     }
 
     pub(in crate::zab) fn take_undelivered(&mut self) -> BTreeMap<ServerId, usize> {
-        self.attendance
+        self.progress
+            .attendance
             .iter_mut()
             .filter_map(|(server, it)| Some((*server, it.undelivered.take()?)))
             .collect()
@@ -111,14 +168,18 @@ impl Leader {
 
     /// Returns the latest `time` that a quorum has reached.
     fn last_quorum(&self, core: &Core, time: impl Fn(&Attendance) -> Option<Time>) -> Option<Time> {
-        self.quorum.largest_reached(|server| {
-            if server == core.config.server { Some(core.now) } else { time(self.attendance.get(&server)?) }
+        self.voters.quorum().largest_reached(|server| {
+            if server == core.config.server {
+                Some(core.now)
+            } else {
+                time(self.progress.attendance.get(&server)?)
+            }
         })
     }
 
     /// Returns whether the other voters could form a quorum without this server.
     pub(super) fn is_replaceable(&self, core: &Core) -> bool {
-        self.quorum.is_reached(|server| server != core.config.server)
+        self.voters.quorum().is_reached(|server| server != core.config.server)
     }
 
     /// Returns whether this server's disk has been hung for the init timeout, while a follower has acknowledged entries
@@ -145,12 +206,16 @@ impl Leader {
         let longest = self.learners.values().map(timeout).fold(core.timeouts().init, Duration::max);
         let usual = core.config.init_timeout;
         let lacks_quorum = longest > usual && !self.is_quorum(core, Tally::Joined);
-        self.lacks_quorum_since = lacks_quorum.then(|| self.lacks_quorum_since.unwrap_or(core.now));
-        let is_over = self.progress + longest <= core.now
-            || self.lacks_quorum_since.is_some_and(|since| since.max(self.progress) + usual <= core.now);
+        self.progress.lacks_quorum_since =
+            lacks_quorum.then(|| self.progress.lacks_quorum_since.unwrap_or(core.now));
+        let is_over = self.progress.advanced() + longest <= core.now
+            || self
+                .progress
+                .lacks_quorum_since
+                .is_some_and(|since| since.max(self.progress.advanced()) + usual <= core.now);
         if !is_over {
             Ok(())
-        } else if self.attendance.values().any(|it| it.starts_over) {
+        } else if self.progress.attendance.values().any(|it| it.starts_over) {
             Err(StepDownReason::NoProgress)
         } else {
             Err(StepDownReason::NoQuorum)
@@ -169,12 +234,12 @@ impl Leader {
         let has_answered = match self.stage {
             LeaderStage::Discovering | LeaderStage::Promising { .. } => false,
             LeaderStage::Gathering { .. } => {
-                self.quorum.is_reached(|server| self.satisfies(core, true, server, is_informed))
+                self.voters.quorum().is_reached(|server| self.satisfies(core, true, server, is_informed))
             }
             LeaderStage::Synchronising { .. } | LeaderStage::Established { .. } => true,
         };
         let time = core.answer_time();
         let is_hurried = time < core.timeouts().init && self.is_replaceable(core);
-        (!has_answered && is_hurried).then(|| self.progress + time)
+        (!has_answered && is_hurried).then(|| self.progress.advanced() + time)
     }
 }

@@ -54,7 +54,7 @@ impl Leader {
             };
             let own = core.history.durable() >= lost;
             self.confirmed_round(core) > restored.trust.quorum_needed_after()
-                && self.quorum.is_reached(|server| self.satisfies(core, own, server, has_entry))
+                && self.voters.quorum().is_reached(|server| self.satisfies(core, own, server, has_entry))
         };
         let admitted = self
             .learners

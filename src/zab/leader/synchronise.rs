@@ -23,7 +23,7 @@ impl Leader {
         // Synchronisation sends the list of voters. If a change of the voters is being completed, learners wait until the
         // final list is durable on this server. Otherwise a restart of this server could undo a change that learners have
         // already received.
-        let is_completing = self.completion.is_some_and(|ticket| !core.is_durable(ticket));
+        let is_completing = self.voters.completion().is_some_and(|ticket| !core.is_durable(ticket));
         for (server, learner) in &mut self.learners {
             if !is_completing
                 && learner.trust.lost_entry().is_none()
@@ -40,7 +40,7 @@ impl Leader {
                     }
                 };
                 learner.send_membership(core, *server);
-                if self.attendance.get(server).is_some_and(|it| it.starts_over) {
+                if self.progress.starts_over(*server) {
                     // Everything behind the next lost frame would be sent in vain.
                     learner.window.begin_slow_start();
                 }
@@ -97,7 +97,7 @@ impl Leader {
                 learner.record_acked(core.now, zxid);
             }
             learner.record_progress(core.now);
-            self.progress = core.now;
+            self.progress.advance(core.now);
         } else {
             self.expel(core, from, "it acknowledges a snapshot chunk that was not sent".to_owned());
         }
@@ -114,15 +114,15 @@ impl Leader {
         };
         learner.sync.record_ack_new_leader();
         learner.window.end_slow_start();
-        self.attendance.entry(from).or_default().starts_over = false;
+        self.progress.record_synchronised(from);
         learner.record_acked(core.now, tip);
         if established {
             learner.trust.record_recovery();
         }
         if learner.counts_in(Tally::Follows) {
-            self.attendance.entry(from).or_default().record(core, learner);
+            self.progress.record_alive(core, from, learner);
         }
-        self.progress = core.now;
+        self.progress.advance(core.now);
         self.recount = true;
     }
 
@@ -137,18 +137,18 @@ impl Leader {
         // Deliver the whole history first. Without a recent snapshot, that takes many steps, with heartbeats in
         // between.
         if core.history.delivered() < tip {
-            self.progress = core.now;
+            self.progress.advance(core.now);
             return;
         }
         self.stage = LeaderStage::Established { epoch };
         self.serves = true;
-        self.progress = core.now;
+        self.progress.advance(core.now);
         for (server, learner) in &mut self.learners {
             if learner.sync.has_acked_new_leader() {
                 learner.trust.record_recovery();
             }
             if learner.counts_in(Tally::Follows) {
-                self.attendance.entry(*server).or_default().record(core, learner);
+                self.progress.record_alive(core, *server, learner);
             }
         }
         core.outputs.push_back(ZabOutput::Established { epoch });

@@ -21,11 +21,51 @@ use crate::quorum::Quorum;
 use crate::types::{DiskRecord, EnsembleId, Epoch, Membership, ServerId, VoterList};
 
 use super::super::core::Core;
-use super::super::output::{StepDownReason, ZabEvent};
+use super::super::output::{StepDownReason, Ticket, ZabEvent};
 use super::super::{RoleState, Zab};
 use super::learner_link::LearnerLink;
 use super::trust::Tally;
 use super::{Leader, LeaderStage};
+
+/// The voters that a leader counts. They follow the stored membership, but a completed change only once that is durable.
+#[derive(Clone, Hash, Debug)]
+pub(super) struct Voters {
+    /// The quorum rule by which promises and acknowledgements are counted.
+    quorum: Quorum,
+    /// The new voters that this bid introduces, if any.
+    change: Option<VoterList>,
+    /// The write that completes a change of the voters. Once it is durable, only the new voters count for a quorum.
+    /// The leader then sends the final membership to the learners that still have an earlier one.
+    completion: Option<Ticket>,
+}
+
+impl Voters {
+    pub(super) fn new(core: &Core) -> Self {
+        Self { quorum: core.stable.quorum().clone(), change: None, completion: None }
+    }
+
+    /// Begins a bid, with new voters if `change` names any.
+    pub(super) fn begin_bid(&mut self, change: Option<VoterList>) {
+        self.change = change;
+    }
+
+    pub(super) const fn quorum(&self) -> &Quorum {
+        &self.quorum
+    }
+
+    pub(super) const fn change(&self) -> Option<&VoterList> {
+        self.change.as_ref()
+    }
+
+    pub(super) const fn completion(&self) -> Option<Ticket> {
+        self.completion
+    }
+
+    /// Returns whether `server` is a voter, or is among the new voters that this bid introduces.
+    pub(super) fn may_vote(&self, server: ServerId) -> bool {
+        self.quorum.is_voter(server) || self.change.as_ref().is_some_and(|change| change.contains(server))
+    }
+}
 
 impl Leader {
     /// Starts the next epoch with these voters. Has no effect while an earlier change is not complete.
@@ -36,27 +76,22 @@ impl Leader {
         }
     }
 
-    /// Returns whether `server` is a voter, or is among the new voters that this bid introduces.
-    pub(super) fn may_vote(&self, server: ServerId) -> bool {
-        self.quorum.is_voter(server) || self.change.as_ref().is_some_and(|change| change.contains(server))
-    }
-
     /// Returns whether this server and the learners that count in `tally` form the quorum for the next stage of the bid.
     ///
     /// A bid that introduces new voters also needs a quorum of them. If they do not respond within half the sync
     /// timeout, the bid continues without the change.
     pub(super) fn has_quorum(&mut self, core: &Core, tally: Tally) -> bool {
         let has = |server| self.satisfies(core, true, server, |learner| learner.counts_in(tally));
-        if !self.quorum.is_reached(has) {
+        if !self.voters.quorum.is_reached(has) {
             return false;
         }
-        let Some(change) = &self.change else { return true };
+        let Some(change) = &self.voters.change else { return true };
         if Quorum::from(change).is_reached(has) {
             return true;
         }
-        let waits = core.now < self.progress + core.config.sync_timeout / 2;
+        let waits = core.now < self.progress.advanced() + core.config.sync_timeout / 2;
         if !waits {
-            self.change = None;
+            self.voters.change = None;
         }
         !waits
     }
@@ -69,7 +104,7 @@ impl Leader {
             own.ensemble.into_iter().chain(counted.filter_map(|learner| learner.membership().ensemble));
         let founded = known.find(|id| !id.is_copy());
         let ensemble = Some(founded.unwrap_or_else(|| EnsembleId::draw(own.ensemble, core.rng.next_u64())));
-        let mut membership = if let Some(change) = self.change.take() {
+        let mut membership = if let Some(change) = self.voters.change.take() {
             Membership { voters: change, previous: Some(own.voters.clone()), ..own.clone() }
         } else if own.voters.is_empty() {
             let voters = core.config.voters.clone();
@@ -80,7 +115,7 @@ impl Leader {
         membership.ensemble = ensemble;
         self.record_disks(core, epoch, &mut membership);
         core.set_membership(membership);
-        self.quorum.clone_from(core.stable.quorum());
+        self.voters.quorum.clone_from(core.stable.quorum());
     }
 
     /// Records the disk ids of the connected voters. A voter with replaced data does not help to establish this epoch;
@@ -123,7 +158,7 @@ impl Leader {
                 && known.voters.contains(**server)
         };
         let mut first = self.learners.iter().filter(is_first).peekable();
-        if known.previous.is_some() || self.completion.is_some() || first.peek().is_none() {
+        if known.previous.is_some() || self.voters.completion.is_some() || first.peek().is_none() {
             return;
         }
         let mut membership = known.clone();
@@ -149,7 +184,10 @@ impl Leader {
         };
         if self.is_established()
             && core.stable.membership().previous.is_none()
-            && self.learners.iter().any(|(server, learner)| waits(learner) && self.quorum.is_voter(*server))
+            && self
+                .learners
+                .iter()
+                .any(|(server, learner)| waits(learner) && self.voters.quorum.is_voter(*server))
         {
             self.start_next_epoch(core, None);
         }
@@ -169,12 +207,12 @@ impl Leader {
             let voters = Quorum::from(&core.stable.membership().voters);
             if voters.is_reached(|server| self.satisfies(core, true, server, knows)) {
                 core.complete_voter_change();
-                self.completion = Some(core.last_ticket());
+                self.voters.completion = Some(core.last_ticket());
             }
         }
-        if self.completion.take_if(|ticket| core.is_durable(*ticket)).is_some() {
-            self.quorum.clone_from(core.stable.quorum());
-            self.progress = core.now;
+        if self.voters.completion.take_if(|ticket| core.is_durable(*ticket)).is_some() {
+            self.voters.quorum.clone_from(core.stable.quorum());
+            self.progress.advance(core.now);
             core.event(ZabEvent::NewVoters(core.stable.membership().voters.clone()));
             self.send_membership(core);
         }
@@ -190,8 +228,8 @@ impl Leader {
     pub(super) fn check_vote(&self, core: &Core) -> Result<(), StepDownReason> {
         // Wait for one sync timeout first, so that the other servers know that this leader has no vote.
         let is_over = self.is_established()
-            && self.quorum.weight(core.config.server) == 0
-            && self.progress + core.config.sync_timeout <= core.now;
+            && self.voters.quorum.weight(core.config.server) == 0
+            && self.progress.advanced() + core.config.sync_timeout <= core.now;
         if is_over { Err(StepDownReason::MustNotLead) } else { Ok(()) }
     }
 

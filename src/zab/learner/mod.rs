@@ -13,10 +13,10 @@ use crate::types::{Epoch, ServerId, SnapshotChunk, Time, Zxid, pop_front_if};
 
 use super::config::is_long_lag;
 use super::core::Core;
-use super::leader::kind;
 use super::link::{Admission, LinkEnd, Undelivered, transfer_time};
 use super::message::{
-    AckEpoch, Body, JoinRefusal, Promise, REQUEST_WINDOW, Timeouts, ZabMessage, request_size,
+    AckEpoch, Body, JoinRefusal, MAX_WAITING_BYTES, Promise, REQUEST_WINDOW, Timeouts, ZabMessage,
+    request_size,
 };
 use super::output::{ForwardError, StepDownReason, Ticket, ZabEvent, ZabOutput};
 
@@ -234,7 +234,7 @@ impl Learner {
                 return Err(StepDownReason::Conflict(conflict));
             }
             (Body::Refused(refusal), false) => return Err(StepDownReason::Refused(refusal)),
-            (body, _) => Err(ProtocolError(format!("a learner does not expect {} now", kind(&body)))),
+            (body, _) => Err(ProtocolError(format!("a learner does not expect {} now", body.name()))),
         };
         if let Err(ProtocolError(what)) = result {
             core.misbehaved(from, what);
@@ -523,10 +523,6 @@ impl Learner {
     }
 }
 
-/// How many bytes of requests a learner may queue. The leader uses the same limit for each learner, plus the bytes that
-/// may be in flight.
-pub(super) const MAX_WAITING_BYTES: usize = 64 << 20;
-
 /// A violation of the protocol by the leader.
 struct ProtocolError(String);
 
@@ -551,6 +547,6 @@ pub(super) fn answer_unknown_link(core: &mut Core, from: ServerId, message: &Zab
     if core.config.members.contains(&from) {
         core.send(from, ZabMessage { link: message.link, sequence: 0, body });
     } else {
-        core.misbehaved(from, format!("it is not a member, but sent {}", kind(&message.body)));
+        core.misbehaved(from, format!("it is not a member, but sent {}", message.body.name()));
     }
 }
