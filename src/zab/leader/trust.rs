@@ -137,7 +137,7 @@ impl Trust {
         self.is_disk_known = true;
     }
 
-    /// Takes a learner that is up to date into the leader's next epoch. It answers that epoch anew.
+    /// Takes a learner that is up to date into the leader's next epoch. It must answer that epoch too.
     pub(super) const fn start_next_epoch(&mut self, may_vote: bool) {
         if may_vote || !self.is_observer() {
             self.standing = if self.is_disk_known { Standing::Counts } else { Standing::Recovering };

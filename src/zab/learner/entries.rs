@@ -10,12 +10,12 @@ use super::{Learner, LearnerPhase, ProtocolError, REPORTED_EPOCHS};
 impl Learner {
     pub(super) fn handle_sync(&mut self, core: &mut Core, mode: SyncMode) -> Result<(), ProtocolError> {
         // A second Sync may follow if the leader's log was purged while the learner caught up from it.
-        if !matches!(self.phase, LearnerPhase::Promised | LearnerPhase::CatchingUp) {
+        if !matches!(self.state.phase, LearnerPhase::Promised | LearnerPhase::CatchingUp) {
             return Err(ProtocolError("it starts a synchronisation out of turn".to_owned()));
         }
         let tip = core.history.tip();
         match mode {
-            SyncMode::Diff(after) if after == tip => self.phase = LearnerPhase::CatchingUp,
+            SyncMode::Diff(after) if after == tip => self.state.phase = LearnerPhase::CatchingUp,
             SyncMode::Diff(after) => {
                 return Err(ProtocolError(format!(
                     "it sends the entries after {after}, but the log ends with {tip}"
@@ -37,9 +37,9 @@ impl Learner {
                     core.persist(LogOp::TruncateAfter(to));
                     core.event(ZabEvent::RolledBack { from: tip, to });
                 }
-                self.phase = LearnerPhase::CatchingUp;
+                self.state.phase = LearnerPhase::CatchingUp;
             }
-            SyncMode::Snapshot(_) if self.synced || self.up_to_date.is_some() => {
+            SyncMode::Snapshot(_) if self.state.serving.has_begun() => {
                 // This server's clients would never get replies for the entries that the snapshot skips.
                 self.reset(core, "this server needs a snapshot, but cannot install one while it serves");
                 return Ok(());
@@ -49,8 +49,8 @@ impl Learner {
                     self.report_conflict(core, None);
                     return Ok(());
                 }
-                self.chunks.clear();
-                self.phase = LearnerPhase::Receiving { zxid, next: 0 };
+                self.state.chunks.clear();
+                self.state.phase = LearnerPhase::Receiving { zxid, next: 0 };
             }
         }
         self.acked = core.history.tip();
@@ -62,7 +62,7 @@ impl Learner {
     pub(in crate::zab) fn report_conflict(&mut self, core: &mut Core, common: Option<Zxid>) {
         core.event(ZabEvent::Conflict(core.conflict(self.leader, self.epoch, common)));
         self.common = common;
-        self.phase = LearnerPhase::Conflicting;
+        self.state.phase = LearnerPhase::Conflicting;
         if let Some(link) = &mut self.link {
             let mut committed = core.history.lineage().recent(REPORTED_EPOCHS);
             committed.truncate(core.history.committed());
@@ -125,7 +125,7 @@ impl Learner {
         tip: Zxid,
     ) -> Result<(), ProtocolError> {
         let own = core.history.tip();
-        if self.phase != LearnerPhase::CatchingUp || epoch != self.epoch || tip != own {
+        if self.state.phase != LearnerPhase::CatchingUp || epoch != self.epoch || tip != own {
             return Err(ProtocolError(format!(
                 "it starts epoch {epoch} after {tip}, but the history ends with {own}"
             )));
@@ -138,7 +138,7 @@ impl Learner {
         }
         // The order matters: first the history is durable, then the epoch, and only then is NEWLEADER acknowledged
         // (ZOOKEEPER-4643, -4646, -3911).
-        self.phase = LearnerPhase::Entering { ticket: core.last_ticket(), tip };
+        self.state.phase = LearnerPhase::Entering { ticket: core.last_ticket(), tip };
         self.handle_persisted(core);
         Ok(())
     }
@@ -148,7 +148,7 @@ impl Learner {
         core: &mut Core,
         committed: Zxid,
     ) -> Result<(), ProtocolError> {
-        if self.phase != LearnerPhase::Entered {
+        if self.state.phase != LearnerPhase::Entered {
             return Err(ProtocolError(
                 "it sends UPTODATE before this server has acknowledged NEWLEADER".to_owned(),
             ));
@@ -158,9 +158,9 @@ impl Learner {
             && core.stable.membership().voters.contains(core.config.server)
         {
             core.complete_voter_change();
-            self.completion = Some(core.last_ticket());
+            self.state.completion = Some(core.last_ticket());
         }
-        self.up_to_date = Some((self.epoch, committed));
+        self.state.serving.record_up_to_date(self.epoch, committed);
         Ok(())
     }
 
@@ -179,7 +179,7 @@ impl Learner {
     /// (ZOOKEEPER-4394).
     fn expect_common_history(&self) -> Result<(), ProtocolError> {
         if matches!(
-            self.phase,
+            self.state.phase,
             LearnerPhase::CatchingUp | LearnerPhase::Entering { .. } | LearnerPhase::Entered
         ) {
             Ok(())

@@ -1,17 +1,12 @@
 //! How a learner joins its leader and promises to follow no leader of an older epoch (ZAB paper, phase 1).
 
-use std::time::Duration;
-
 use crate::types::{DiskId, Epoch, LeadershipId, Membership};
 
-use super::super::core::{Core, STEP_GAP};
+use super::super::core::Core;
 use super::super::link::LinkEnd;
 use super::super::message::{Body, Join, JoinRefusal, Promise};
 use super::super::output::StepDownReason;
 use super::{Learner, LearnerPhase};
-
-/// The first interval between two attempts to join, unless heartbeats are more frequent.
-const FIRST_RETRY: Duration = Duration::from_millis(50);
 
 impl Learner {
     /// Opens a new link.
@@ -31,33 +26,17 @@ impl Learner {
         let message = link.numbered(core.now, Body::Join(Box::new(join)));
         core.send(self.leader, message);
         self.link = Some(link);
-        self.schedule_retry(core);
-        self.attempts = self.attempts.saturating_add(1);
+        self.deadlines.record_attempt(core);
     }
 
     /// Repeats an answer if a heartbeat is missing. The leader may have ended the link with a `Reset` that was lost, and a learner
     /// that waits to be synchronised sends nothing else that would show it.
     pub(in crate::zab) fn check_link(&self, core: &mut Core) {
-        let is_silent = !self.synced && core.now.since(self.heard) > core.config.heartbeat;
+        let is_silent = !self.is_synced() && core.now.since(self.deadlines.heard()) > core.config.heartbeat;
         let was_answered = |link: &&LinkEnd| link.received() > 0 || !link.has_in_flight();
-        if let Some(link) = self.link.as_ref().filter(was_answered).filter(|_| is_silent) {
+        if is_silent && let Some(link) = self.link.as_ref().filter(was_answered) {
             core.send(self.leader, link.unnumbered(Body::Pong { round: 0, received: link.received() }));
         }
-    }
-
-    /// Schedules the next attempt to join. Uses exponential backoff with jitter, so that learners do not all
-    /// join at the same time.
-    pub(super) fn schedule_retry(&mut self, core: &mut Core) {
-        let first = FIRST_RETRY.min(core.config.heartbeat / 2);
-        if self.synced {
-            self.retry_at = (self.joining_since + first).max(core.now + STEP_GAP);
-            return;
-        }
-        let doubled = (first * (1 << self.attempts.min(16))).min(core.config.sync_timeout / 2);
-        // A new link makes the answer to the last one worthless.
-        let wait = doubled.max(core.patience.round_trip.min(core.config.sync_timeout) * 3 / 2);
-        let jitter = core.rng.below(u64::try_from(wait.as_micros()).unwrap_or(u64::MAX) / 2 + 1);
-        self.retry_at = core.now + wait + Duration::from_micros(jitter.max(1));
     }
 
     pub(super) fn handle_leader_info(
@@ -74,8 +53,8 @@ impl Learner {
             return Err(StepDownReason::LeaderNotLeading);
         }
         // A leader starts its next epoch on the existing link.
-        let is_next = self.phase == LearnerPhase::Entered && epoch > self.epoch;
-        if self.phase != LearnerPhase::Joining && !is_next {
+        let is_next = self.state.phase == LearnerPhase::Entered && epoch > self.epoch;
+        if self.state.phase != LearnerPhase::Joining && !is_next {
             core.misbehaved(self.leader, "it announces its epoch twice");
             self.reset(core, "the leader misbehaved");
             return Ok(());
@@ -94,13 +73,13 @@ impl Learner {
         } else {
             Promise::AlreadyGiven
         };
-        self.awaits_successor = false;
+        self.deadlines.record_leading();
         self.epoch = epoch;
         if !is_next {
             self.leader_committed = core.history.committed();
         }
         // The promise must be durable, and so must all earlier writes: the learner reports the history that results from them.
-        self.phase = LearnerPhase::Promising { promise, ticket: core.last_ticket() };
+        self.state.phase = LearnerPhase::Promising { promise, ticket: core.last_ticket() };
         self.handle_persisted(core);
         Ok(())
     }
@@ -114,7 +93,7 @@ impl Learner {
         if core.is_foreign(membership.ensemble) {
             return Err(StepDownReason::Refused(JoinRefusal::Ensemble));
         }
-        let is_in_turn = !matches!(self.phase, LearnerPhase::Joining | LearnerPhase::Promising { .. });
+        let is_in_turn = !matches!(self.state.phase, LearnerPhase::Joining | LearnerPhase::Promising { .. });
         if !is_in_turn || membership.ensemble.is_none() || membership.voters.is_empty() {
             core.misbehaved(self.leader, "it sent invalid or unexpected members");
             self.reset(core, "the leader misbehaved");

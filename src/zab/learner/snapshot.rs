@@ -17,17 +17,17 @@ impl Learner {
         core: &mut Core,
         chunk: SnapshotChunk,
     ) -> Result<(), ProtocolError> {
-        let LearnerPhase::Receiving { zxid, next } = &mut self.phase else {
+        let LearnerPhase::Receiving { zxid, next } = &mut self.state.phase else {
             return Err(ProtocolError("it sends a snapshot chunk out of turn".to_owned()));
         };
-        if (chunk.zxid, chunk.offset) != (*zxid, *next) || self.chunks.len() >= MAX_WAITING_CHUNKS {
+        if (chunk.zxid, chunk.offset) != (*zxid, *next) || self.state.chunks.len() >= MAX_WAITING_CHUNKS {
             return Err(ProtocolError(format!(
                 "its snapshot chunk at byte {} is not the next one",
                 chunk.offset
             )));
         }
         *next = next.saturating_add(chunk.bytes.len() as u64);
-        self.chunks.push_back(chunk);
+        self.state.chunks.push_back(chunk);
         self.save_next_chunk(core);
         Ok(())
     }
@@ -36,7 +36,7 @@ impl Learner {
     pub(super) fn save_next_chunk(&mut self, core: &mut Core) {
         if !core.incoming.is_saving()
             && let Some(link) = &self.link
-            && let Some(chunk) = self.chunks.pop_front()
+            && let Some(chunk) = self.state.chunks.pop_front()
         {
             core.save_chunk(link.id(), chunk);
         }
@@ -48,14 +48,14 @@ impl Learner {
             // The chunk came on an earlier link. `AckEpoch` on the current link is not sent while a chunk is being
             // saved, so it may be due now. If this chunk completed the snapshot, `AckEpoch` must also wait until the
             // reset of the log is durable.
-            if let LearnerPhase::Promising { ticket, .. } = &mut self.phase {
+            if let LearnerPhase::Promising { ticket, .. } = &mut self.state.phase {
                 *ticket = core.last_ticket();
             }
             self.handle_persisted(core);
             return;
         };
         if saved.last {
-            self.phase = LearnerPhase::CatchingUp;
+            self.state.phase = LearnerPhase::CatchingUp;
             self.acked = saved.zxid;
             self.leader_committed = self.leader_committed.max(saved.zxid);
         }
