@@ -7,13 +7,106 @@
 //!
 //! Payloads are opaque. The protocol follows Junqueira, Reed, Serafini: *Zab: High-performance broadcast for
 //! primary-backup systems* (2011), with fixes for the bugs that ZooKeeper found later. Comments cite the issue at each
-//! fix.
+//! fix. A *learner* is a follower or an observer. A *bid* is one attempt of a leader to establish an epoch.
+//!
+//! # The protocol
+//!
+//! ```text
+//! learner                                          leader
+//! DISCOVERY
+//!                     ── Join ──────────────────▶  a quorum has joined: epoch = largest promised + 1
+//!                     ◀──────────── LeaderInfo ──  its own promise is durable
+//! promise is durable  ── AckEpoch ──────────────▶  a quorum has promised, without a newer history
+//! SYNCHRONISATION
+//!                     ◀───────── Sync, entries ──  DIFF, TRUNC or SNAP
+//!                     ◀───────────── NewLeader ──
+//! all is durable      ── AckNewLeader ──────────▶  a quorum has it: the whole history is committed
+//! serves              ◀────────────── UpToDate ──
+//! BROADCAST
+//!                     ◀─────────────── Propose ──
+//! entry is durable    ── Ack ───────────────────▶  a quorum has it: committed
+//! delivers            ◀──────────────── Commit ──
+//! ```
+//!
+//! A committed entry is on a quorum, and a later leader needs the promises of a quorum. The two share a server. That server's
+//! promise ends its help for older epochs, and its history stops any leader whose own is less recent. So each established epoch
+//! starts with all entries that were committed before.
+//!
+//! # Where this differs from the paper
+//!
+//! | the paper | here | why |
+//! |---|---|---|
+//! | The leader adopts the most recent history of its quorum. | It steps down if another is more recent. | The election prefers that history anyway, so entries flow in one direction only. |
+//! | Messages carry whole histories. | A learner reports the last entry of each epoch, and gets the difference or a snapshot. | Histories are large, and logs are purged. |
+//! | A follower stores the epoch and its history atomically. | It stores the history first, then the epoch. | No storage has to write a whole history in one step. |
+//! | A zxid identifies an entry. | An entry also names the bid that proposed it. | After a loss of data, two leaders can use one epoch. |
+//! | A follower answers only an epoch above its promise. | It also follows the promised epoch, or an older one that its history allows. That answer is no promise, and in an older epoch it counts for nothing. | A server can return, also after a failed bid, without an election. |
+//! | The leader is also a follower, and any quorum will do. | Its own promise and its own epoch are durable first. | A restart cannot make it use an epoch twice. |
+//! | Each proposal has its own ACK and COMMIT. | Both cover all entries up to a zxid. | One write and one message serve a batch. |
+//! | A follower delivers what is committed. | Each server also waits for its own disk. | It never shows what a restart could take back. |
+//! | Channels keep the order, and lose nothing until they close. | A *link* numbers its messages, and is reset at a gap. | A transport may lose, repeat and reorder frames. |
+//! | Stable storage never forgets. | A server that may have lost data neither leads nor counts until it is synchronised. A heartbeat shows that the promises of a quorum held at one time. | Disks get damaged, replaced and restored. |
+//! | The leader's history always wins. | A learner never removes a committed entry. The side without a quorum stops with a [`Conflict`]. | If a majority has lost data, only an operator can choose. |
+//! | The processes are fixed, and all vote. | Observers do not vote. The voters [change](Zab::change_voters) with an epoch, by quorums of both lists. | An ensemble grows and moves while it serves. |
+//! | Each epoch has its election. | A leader can start its next epoch on the same links, or [hand over](Zab::hand_over). | A full counter, new voters or a planned stop cause no outage. |
+//! | There are no reads. | A round of heartbeats [confirms](Zab::confirm) the leadership. | A linearizable read then needs no write and no clock. |
+//!
+//! The source of this page continues with a map from each step of the paper to its function.
+
+// # From the paper to the code
+//
+// The paper's stable variables f.p and f.a are in `stable.rs`, and its history in `history.rs`. Wherever a step needs a quorum,
+// `leader/trust.rs` decides who counts. An input only records what has happened. Most steps of a leader run in its `flush`, when
+// the host polls.
+//
+// | step                                                      | file                    | function              |
+// |-----------------------------------------------------------|-------------------------|-----------------------|
+// | Phase 1. A follower sends its last promise (CEPOCH).      | `learner/joining.rs`    | `join`                |
+// | The leader receives it.                                   | `leader/discovery.rs`   | `handle_join`         |
+// | With a quorum, it chooses a later epoch,                  | `leader/discovery.rs`   | `choose_epoch`        |
+// | and proposes it (NEWEPOCH).                               | `leader/discovery.rs`   | `announce_epoch`      |
+// | The follower promises the epoch,                          | `learner/joining.rs`    | `handle_leader_info`  |
+// | and then reports its history (ACK-E).                     | `learner/mod.rs`        | `handle_persisted`    |
+// | The leader compares that history with its own.            | `leader/discovery.rs`   | `handle_ack_epoch`    |
+// | With a quorum, its history is the initial one.            | `leader/discovery.rs`   | `count_promises`      |
+// | Phase 2. The leader finds what a follower lacks,          | `sync.rs`               | `decide`              |
+// | starts the synchronisation,                               | `leader/synchronise.rs` | `synchronise`         |
+// | and sends the initial history (NEWLEADER).                | `leader/broadcast.rs`   | `stream`              |
+// | The follower removes what the leader lacks,               | `learner/entries.rs`    | `handle_sync`         |
+// | stores the epoch after the history,                       | `learner/entries.rs`    | `handle_new_leader`   |
+// | and then acknowledges both (ACK-LD).                      | `learner/mod.rs`        | `handle_persisted`    |
+// | With a quorum, the leader commits that history,           | `leader/synchronise.rs` | `establish`           |
+// | and so does the follower (COMMIT-LD).                     | `learner/entries.rs`    | `handle_up_to_date`   |
+// | Phase 3. The leader numbers a proposal,                   | `mod.rs`                | `propose`             |
+// | and sends it in order (PROPOSE).                          | `leader/broadcast.rs`   | `stream`              |
+// | The follower appends it,                                  | `learner/entries.rs`    | `handle_entries`      |
+// | and acknowledges it once it is durable (ACK).             | `learner/mod.rs`        | `flush`               |
+// | With a quorum, the leader commits it,                     | `leader/broadcast.rs`   | `count_commits`       |
+// | and so does the follower (COMMIT).                        | `learner/entries.rs`    | `handle_commit`       |
+// | Each server delivers in order.                            | `history.rs`            | `deliver`             |
+// | A late follower joins the running epoch in the same way.  | `leader/discovery.rs`   | `handle_join`         |
+// | A leader without a quorum steps down.                     | `leader/progress.rs`    | `check_quorum`        |
+// | A follower leaves a silent leader.                        | `learner/mod.rs`        | `handle_timeout`      |
+//
+// # What judges a link
+//
+// Six mechanisms do. Each answers another question, and only the first matters for safety.
+//
+// | question                                      | if not                                | file                          | name            |
+// |-----------------------------------------------|---------------------------------------|-------------------------------|-----------------|
+// | Is this the next message?                     | The link is reset.                    | `link.rs`                     | `LinkEnd`       |
+// | Does this learner answer and advance?         | The leader drops it.                  | `leader/laggards.rs`          | `drop_laggards` |
+// | Do entries reach a quorum, over any links?    | The leader steps down.                | `leader/progress.rs`          | `Attendance`    |
+// | Does the leader send, and receive?            | The learner leaves, or joins again.   | `learner/deadlines.rs`        | `Deadlines`     |
+// | Do probes get through, in any role?           | A voter with better links leads.      | `../consensus/health/link.rs` | `Grade`         |
+// | Does this voter hear this server's votes?     | Its last vote is forgotten.           | `../election/looking.rs`      | `unanswered`    |
 
 mod config;
 mod conflict;
 mod core;
 mod disk_watch;
 mod history;
+mod inspect;
 mod leader;
 mod learner;
 mod link;
@@ -29,10 +122,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 
-use crate::quorum::Quorum;
 use crate::types::{
-    EnsembleId, Epoch, Lineage, LogEntry, LogOp, Membership, Recovered, SeededRng, ServerId, SnapshotChunk,
-    Time, VoterList, Zxid,
+    Epoch, Lineage, LogEntry, LogOp, Recovered, SeededRng, ServerId, SnapshotChunk, Time, VoterList, Zxid,
 };
 
 use self::core::Core;
@@ -571,66 +662,10 @@ impl Zab {
         if learner.forward_urgent(&mut self.core, payload) { Ok(()) } else { Err(ForwardError::NotSynced) }
     }
 
-    /// Returns the zxid of the next proposal, or `None` if this server cannot propose.
-    #[must_use]
-    pub fn next_zxid(&self) -> Option<Zxid> {
-        let RoleState::Leader(leader) = &self.role else { return None };
-        leader.next_zxid(&self.core).ok()
-    }
-
-    /// Returns whether no disk write is in progress. Only then is a restart sure to recover the same last entry.
-    #[must_use]
-    pub fn is_settled(&self) -> bool {
-        self.core.is_settled()
-    }
-
-    /// Returns whether a [read of the log](ZabOutput::ReadLog) is not answered yet.
-    #[must_use]
-    pub fn is_reading_log(&self) -> bool {
-        !self.core.reads.is_empty()
-    }
-
-    /// Returns the position that this server may claim in an election: its current epoch and its last entry. `None` while
-    /// it [is not settled](Self::is_settled) or may have lost acknowledged data.
-    #[must_use]
-    pub fn candidate(&self) -> Option<(Epoch, Zxid)> {
-        (self.is_settled() && !self.core.may_have_lost_data())
-            .then(|| (self.core.stable.current(), self.core.history.tip()))
-    }
-
-    /// Returns whether this server may have lost acknowledged data, and has not got it back from a leader yet.
-    #[must_use]
-    pub fn may_have_lost_data(&self) -> bool {
-        self.core.may_have_lost_data()
-    }
-
-    /// Returns the ensemble and its voters, as far as this server knows them. Durable once it
-    /// [is settled](Self::is_settled).
-    #[must_use]
-    pub fn membership(&self) -> &Membership {
-        self.core.stable.membership()
-    }
-
-    /// Returns the ensemble that this server's history belongs to. `None` if it may still join any ensemble.
-    #[must_use]
-    pub fn ensemble(&self) -> Option<EnsembleId> {
-        self.core.ensemble()
-    }
-
-    /// Returns the last committed entry that each voter is known to have acknowledged.
-    pub(crate) fn acknowledged(&self) -> &BTreeMap<ServerId, Zxid> {
-        self.core.acknowledged.by_voter()
-    }
-
     /// Restores what [`acknowledged`](Self::acknowledged) returned before a restart.
     pub(crate) fn restore_acknowledged(&mut self, record: BTreeMap<ServerId, Zxid>) {
         self.core.acknowledged = Acknowledged::restore(record, self.core.config.server, self.tip());
         self.core.acknowledged.retain_voters(self.core.stable.quorum());
-    }
-
-    /// Returns the payload of an entry that is still in memory.
-    pub(crate) fn payload(&self, zxid: Zxid) -> Option<Bytes> {
-        self.core.history.entry(zxid).map(|entry| entry.payload.clone())
     }
 
     /// Declares that this server's empty data is that of a new server, so that it votes.
@@ -638,139 +673,9 @@ impl Zab {
         self.core.stable.count_as_new();
     }
 
-    /// Returns the leader's commit point as far as this server knows it. It may lie beyond the history of a learner that lags.
-    pub(crate) fn leader_committed(&self) -> Zxid {
-        match &self.role {
-            RoleState::Learner(learner) => learner.leader_committed(),
-            RoleState::Leader(_) | RoleState::Idle => self.committed(),
-        }
-    }
-
-    /// Returns whether the quorum has committed the entry at `zxid` without this server: a follower has not acknowledged it, or an
-    /// observer has not received it. An observer gets only committed entries, so its acknowledgements are always late.
-    pub(crate) fn is_left_behind_at(&self, zxid: Zxid) -> bool {
-        match &self.role {
-            RoleState::Learner(learner) if self.core.is_voter() => learner.acked() < zxid,
-            RoleState::Learner(_) => self.tip() < zxid,
-            RoleState::Leader(_) | RoleState::Idle => false,
-        }
-    }
-
-    /// Returns the zxid of the newest saved snapshot, if there is one.
-    pub(crate) fn newest_snapshot(&self) -> Option<Zxid> {
-        self.core.history.snapshot()
-    }
-
-    /// Returns the zxid before the first entry that this server could replay, or send to a learner.
-    pub(crate) fn history_start(&self) -> Zxid {
-        self.core.history.sync_start()
-    }
-
     /// From now on, sends a learner a snapshot instead of the entries up to the newest snapshot.
     pub(crate) fn withhold_before_snapshot(&mut self) {
         self.core.history.withhold_before_snapshot();
-    }
-
-    /// Returns the quorum rule in effect, as far as this server knows.
-    #[must_use]
-    pub fn quorum(&self) -> &Quorum {
-        self.core.stable.quorum()
-    }
-
-    /// Returns whether this server votes. A voter follows a leader; any other server observes one.
-    #[must_use]
-    pub fn is_voter(&self) -> bool {
-        self.core.is_voter()
-    }
-
-    /// Returns the role.
-    #[must_use]
-    pub fn role(&self) -> ZabRole {
-        match &self.role {
-            RoleState::Idle => ZabRole::Idle,
-            RoleState::Leader(_) => ZabRole::Leader,
-            RoleState::Learner(_) if self.core.is_voter() => ZabRole::Follower,
-            RoleState::Learner(_) => ZabRole::Observer,
-        }
-    }
-
-    /// Returns the epoch in which this server leads, follows or observes, once it is known.
-    #[must_use]
-    pub fn epoch(&self) -> Option<Epoch> {
-        match &self.role {
-            RoleState::Idle => None,
-            RoleState::Leader(leader) => leader.epoch(),
-            RoleState::Learner(learner) => learner.epoch(),
-        }
-    }
-
-    /// Returns the largest epoch that this server has promised.
-    #[must_use]
-    pub fn accepted_epoch(&self) -> Epoch {
-        self.core.stable.accepted()
-    }
-
-    /// Returns the newest epoch whose initial history is completely in the log.
-    #[must_use]
-    pub fn current_epoch(&self) -> Epoch {
-        self.core.stable.current()
-    }
-
-    /// Returns the zxid of the last entry.
-    #[must_use]
-    pub fn tip(&self) -> Zxid {
-        self.core.history.tip()
-    }
-
-    /// Returns the zxid of the last entry that is known to be durable on this server.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn durable_tip(&self) -> Zxid {
-        self.core.history.durable()
-    }
-
-    /// Returns the zxid of the last entry that is known to be committed.
-    #[must_use]
-    pub fn committed(&self) -> Zxid {
-        self.core.history.committed()
-    }
-
-    /// Returns the zxid of the last entry that was delivered with [`ZabOutput::Deliver`]. Entries in an installed
-    /// snapshot, and entries before the recovered `log`, count as delivered.
-    #[must_use]
-    pub fn delivered(&self) -> Zxid {
-        self.core.history.delivered()
-    }
-
-    /// Returns the leader: this server itself if it leads or bids for leadership.
-    #[must_use]
-    pub fn leader(&self) -> Option<ServerId> {
-        match &self.role {
-            RoleState::Idle => None,
-            RoleState::Leader(_) => Some(self.core.config.server),
-            RoleState::Learner(learner) => Some(learner.leader()),
-        }
-    }
-
-    /// Returns whether this server is an established leader.
-    #[must_use]
-    pub fn is_established(&self) -> bool {
-        matches!(&self.role, RoleState::Leader(leader) if leader.is_established())
-    }
-
-    /// Returns whether this server is a learner that may serve.
-    #[must_use]
-    pub fn is_synced(&self) -> bool {
-        matches!(&self.role, RoleState::Learner(learner) if learner.is_synced())
-    }
-
-    /// Returns the progress of each learner, ordered by server. Empty unless this server leads.
-    pub fn learners(&self) -> impl Iterator<Item = LearnerProgress> + '_ {
-        let leader = match &self.role {
-            RoleState::Leader(leader) => Some(leader),
-            _ => None,
-        };
-        leader.into_iter().flat_map(|leader| leader.learners())
     }
 
     /// Ends the current role, if any.

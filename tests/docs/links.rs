@@ -84,3 +84,17 @@ fn every_page_of_the_guide_with_a_program_is_a_doc_test() {
     });
     assert!(pages.is_empty(), "add {pages:?} to examples/lib.rs");
 }
+
+#[test]
+fn map_of_zab_leads_to_items_that_exist() {
+    let page = read("src/zab/mod.rs");
+    let rows: Vec<_> = page.lines().filter(|line| line.starts_with("// |") && line.contains('`')).collect();
+    assert!(rows.len() > 20, "the map was not found");
+    for row in rows {
+        let quoted: Vec<_> = row.split('`').skip(1).step_by(2).collect();
+        let [file, name] = quoted[..] else { panic!("{row}") };
+        let source = read(&format!("src/zab/{file}"));
+        let forms = [format!("fn {name}("), format!(" {name} {{"), format!(" {name}: ")];
+        assert!(forms.iter().any(|form| source.contains(form)), "{file} does not define {name}");
+    }
+}
