@@ -25,8 +25,8 @@ build() {
     mkdir -p "$work/tree" "$work/$1"
     # With the times of an older commit, cargo would take the files for unchanged.
     git archive "$1" | tar --extract --touch --directory "$work/tree"
-    (cd "$work/tree" && CARGO_PROFILE_DEV_OPT_LEVEL=1 cargo build --quiet --locked --target-dir "$work/target" -p quorate-tools --bin soak)
-    cp "$work/target/debug/soak" "$work/$1/"
+    (cd "$work/tree" && cargo build --release --quiet --locked --target-dir "$work/target" -p quorate-tools --bin soak)
+    cp "$work/target/release/soak" "$work/$1/"
 }
 
 # record COMMIT MODE: writes each seed with its hash to a file, unless that exists.
