@@ -5,7 +5,8 @@ use crate::machine::MachineTask;
 use crate::types::ServerId;
 
 use super::Peer;
-use super::leader_messages::{Answers, LeaderRequest, MACHINES_LEVEL, PROGRAMS_LEVEL, Question, Tried};
+use super::leader_messages::{Answers, LeaderRequest, Question, Tried};
+use super::levels::{MACHINES_LEVEL, PROGRAMS_LEVEL};
 
 /// The answers to the leader's open questions.
 #[derive(Debug, Default)]

@@ -7,7 +7,7 @@ use crate::election::Notification;
 use crate::machine::MachineError;
 use crate::types::{EnsembleId, Now, Recovered, SeededRng, ServerId, Time, WallTime};
 
-use super::leader_messages::MACHINES_LEVEL;
+use super::levels::MACHINES_LEVEL;
 use super::members::Members;
 use super::{Message, Output, PeerConfig, PeerEvent, ReplicatedState};
 

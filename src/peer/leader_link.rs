@@ -4,9 +4,8 @@ use crate::types::{ClientId, ErrorCode, Now, Origin, ServerId, pop_front_if};
 use crate::zab::Confirmation;
 
 use super::leader::ConfirmedReply;
-use super::leader_messages::{
-    DeferredReply, HeartbeatAck, LeaderReply, LeaderRequest, PROGRAMS_LEVEL, UrgentReply,
-};
+use super::leader_messages::{DeferredReply, HeartbeatAck, LeaderReply, LeaderRequest, UrgentReply};
+use super::levels::PROGRAMS_LEVEL;
 use super::members::may_change_members;
 use super::{CloseReason, Connected, Peer};
 

@@ -15,22 +15,8 @@ use crate::types::{
 
 use super::MemberChange;
 use super::cost::Cost;
+use super::levels::{CONDITIONS_LEVEL, FIELDS_LEVEL, MACHINES_LEVEL, PROGRAMS_LEVEL};
 use super::replica::{Digest, Summary};
-
-/// The lowest feature level whose servers understand [`LeaderRequest::ConditionalWrite`] and [`LeaderReply::Supports`].
-/// Neither leaves anything new on a disk, so two servers use them as soon as both support the level.
-pub(super) const CONDITIONS_LEVEL: u16 = 3;
-
-/// The lowest feature level with machines. They change the log and the snapshots, so the ensemble is raised to it first.
-pub(super) const MACHINES_LEVEL: u16 = 4;
-
-/// The lowest feature level whose servers state their programs and compare summaries. Two servers do that as soon as both support
-/// the level. The ensemble is raised to it only for the entries `Continue` and `Remove`, and for values in the extended form.
-pub(super) const PROGRAMS_LEVEL: u16 = 5;
-
-/// The lowest feature level whose servers compare the fields of their machines, and can ask for a comparison when they start. The
-/// ensemble is never raised to it.
-pub(super) const FIELDS_LEVEL: u16 = 6;
 
 /// A request from a server to its leader. Sent in the order of the clients' requests, except that `Touch`,
 /// `Heartbeats` and `Answers` can overtake others.

@@ -24,6 +24,7 @@
 //! | `lag` | whether a learner is too far behind to serve, or cannot write |
 //! | `start_check` | the comparison of the machines that a server waits for after its start |
 //! | `leader_link`, `leader_messages` | requests to the leader, and its replies |
+//! | `levels` | what each feature level has added |
 //! | `answers` | what a learner states about its machines, and which commands it understands |
 //! | `deliver` | committed transactions |
 //! | `inspect` | details for operators, beyond the status |
@@ -40,6 +41,7 @@ mod lag;
 mod leader;
 mod leader_link;
 mod leader_messages;
+mod levels;
 mod member_changes;
 mod members;
 mod message;

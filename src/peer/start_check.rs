@@ -11,7 +11,8 @@ use std::time::Duration;
 
 use crate::machine::Program;
 
-use super::leader_messages::{FIELDS_LEVEL, LeaderRequest, PROGRAMS_LEVEL};
+use super::leader_messages::LeaderRequest;
+use super::levels::{FIELDS_LEVEL, PROGRAMS_LEVEL};
 use super::{Peer, PeerEvent};
 
 /// How long a server waits for the result under one leader.

@@ -15,7 +15,7 @@ use crate::watch::Compacted;
 
 use super::super::Answer;
 use super::super::core::Core;
-use super::super::leader_messages::MACHINES_LEVEL;
+use super::super::levels::MACHINES_LEVEL;
 use super::Clients;
 use super::watching::may_read;
 

@@ -8,7 +8,8 @@ use crate::types::{
 };
 
 use super::super::core::Core;
-use super::super::leader_messages::{LeaderRequest, PROGRAMS_LEVEL};
+use super::super::leader_messages::LeaderRequest;
+use super::super::levels::PROGRAMS_LEVEL;
 use super::Leader;
 
 impl Leader {

@@ -1,7 +1,8 @@
 use crate::types::{ServerId, SessionId, Txn, Zxid};
 
 use super::super::core::Core;
-use super::super::leader_messages::{CONDITIONS_LEVEL, LeaderReply};
+use super::super::leader_messages::LeaderReply;
+use super::super::levels::CONDITIONS_LEVEL;
 use super::Leader;
 
 impl Leader {

@@ -16,7 +16,8 @@ use crate::machine::{Program, name_in};
 use crate::types::{ServerId, Time, Zxid};
 
 use super::super::core::Core;
-use super::super::leader_messages::{Answers, LeaderReply, LeaderRequest, PROGRAMS_LEVEL, Question};
+use super::super::leader_messages::{Answers, LeaderReply, LeaderRequest, Question};
+use super::super::levels::PROGRAMS_LEVEL;
 use super::Leader;
 use super::client_queue::{ClientQueue, Waiting};
 

@@ -15,7 +15,8 @@ use crate::types::{
 };
 
 use super::super::core::Core;
-use super::super::leader_messages::{LeaderReply, MACHINES_LEVEL, PROGRAMS_LEVEL, Tried};
+use super::super::leader_messages::{LeaderReply, Tried};
+use super::super::levels::{MACHINES_LEVEL, PROGRAMS_LEVEL};
 use super::super::members::superuser;
 use super::Leader;
 

@@ -25,7 +25,7 @@ use crate::session::Sessions;
 use crate::tree::{DecodedNode, TreeRestore};
 use crate::types::{Lineage, SnapshotChunk, VersionRange, Zxid};
 
-use super::super::leader_messages::MACHINES_LEVEL;
+use super::super::levels::MACHINES_LEVEL;
 use super::state::tree_limits;
 use super::{Digest, PeerConfig, ReplicatedState, UnsupportedLevel};
 
