@@ -1,4 +1,4 @@
-//! Leader election, as a pure state machine. This is ZooKeeper's fast leader election with five rules of our own.
+//! Leader election, as a pure state machine. This is ZooKeeper's fast leader election with seven rules of our own.
 //!
 //! # How an election works
 //!
@@ -32,6 +32,13 @@
 //!    the votes of all other voters leads without the finalise wait.
 //! 5. *A server that has failed as the leader sits out.* In a `Peer` or a `Consensus`, it neither stands nor votes while the others
 //!    can elect a leader without it.
+//! 6. *The rule for bootstrapping restrains a candidate.* In a `Peer` or a `Consensus`, a server does not lead while a server of its
+//!    list has a better kind of data. Until it has served once, it also waits briefly for the servers that have not answered. Otherwise
+//!    a majority of empty servers could bootstrap a second ensemble. An observer may stand if it has a restored copy that the voters
+//!    lack. The private type `Restraint` has these terms.
+//! 7. *A server without a vote may begin to vote.* It may have become a voter in a change that it has missed, and the others may need
+//!    it for their quorum. So it votes when a candidate with a later epoch asks. If it has had a leader, it also votes when a candidate
+//!    whose history is at least as fresh still reaches no quorum after the grace period.
 //!
 //! One limitation remains. Suppose that only one candidate has links to a quorum. Servers with a fresher history cannot
 //! vote for that candidate. If it needs their votes, no leader is elected until a link heals or the candidate has been
