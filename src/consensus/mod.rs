@@ -184,7 +184,7 @@ impl Consensus {
     /// Returns the voters as far as this server knows, or `None` while they change or before it belongs to an ensemble.
     #[must_use]
     pub fn voters(&self) -> Option<&VoterList> {
-        let membership = self.running()?.protocol.zab.membership();
+        let membership = self.running()?.protocol.zab().membership();
         (membership.ensemble.is_some() && membership.previous.is_none()).then_some(&membership.voters)
     }
 
@@ -195,7 +195,7 @@ impl Consensus {
     }
 
     pub(crate) fn zab(&self) -> Option<&Zab> {
-        Some(&self.running()?.protocol.zab)
+        Some(self.running()?.protocol.zab())
     }
 
     fn running(&self) -> Option<&Running> {

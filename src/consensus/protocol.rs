@@ -1,5 +1,7 @@
 //! The rules that join the election and ZAB.
 
+mod replication;
+
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use crate::election::{
@@ -23,8 +25,7 @@ use super::persist_queue::PersistQueue;
 /// [notices](Self::take_notice).
 #[derive(Debug)]
 pub(crate) struct Protocol {
-    /// The owner proposes, forwards and transfers snapshots here. Only `Protocol` assigns roles and polls.
-    pub(crate) zab: Zab,
+    pub(super) zab: Zab,
     pub(super) server: ServerId,
     pub(super) election: Election,
     pub(super) founding: Founding,
@@ -380,6 +381,11 @@ impl Protocol {
     #[cfg(test)]
     pub(crate) fn vote(&self) -> Option<Vote> {
         self.election.vote()
+    }
+
+    #[inline]
+    pub(crate) const fn zab(&self) -> &Zab {
+        &self.zab
     }
 
     pub(crate) fn role(&self) -> Role {

@@ -60,13 +60,13 @@ impl Running {
             ConsensusInput::Message { from, message } => self.handle_message(from, message.0, outputs),
             ConsensusInput::Stored(StorageDone::Written(id)) => protocol.handle_persisted(now, id),
             ConsensusInput::Stored(StorageDone::LogRead { after, entries }) => {
-                protocol.zab.handle_log_read(now, after, entries);
+                protocol.handle_log_read(now, after, entries);
             }
             ConsensusInput::Stored(StorageDone::SnapshotRead { learner, chunk }) => {
-                protocol.zab.handle_snapshot_read(now, learner, chunk);
+                protocol.handle_snapshot_read(now, learner, chunk);
             }
             ConsensusInput::Stored(StorageDone::SnapshotSaved { zxid, offset, is_saved }) => {
-                self.snapshots.handle_saved(now, &mut protocol.zab, (zxid, offset), is_saved, outputs);
+                self.snapshots.handle_saved(now, protocol, (zxid, offset), is_saved, outputs);
             }
             ConsensusInput::Snapshot { zxid, state } => self.snapshots.handle_state(zxid, &state),
             ConsensusInput::PeerGone(peer) => protocol.handle_peer_gone(now, peer),
@@ -77,7 +77,7 @@ impl Running {
             }
             ConsensusInput::ChangeVoters(voters) => {
                 if !voters.is_empty() && voters.iter().all(|voter| protocol.is_member(voter.server)) {
-                    protocol.zab.change_voters(now, voters);
+                    protocol.change_voters(now, voters);
                 }
             }
             ConsensusInput::Stop => {
@@ -102,7 +102,7 @@ impl Running {
             Content::Zab(message) if is_about_health(&message) => {
                 protocol.handle_health(self.now, from, &message)
             }
-            Content::Zab(message) => protocol.zab.handle_message(now, from, message),
+            Content::Zab(message) => protocol.handle_zab_message(now, from, message),
         }
     }
 
@@ -124,7 +124,7 @@ impl Running {
                 self.append(payload);
                 Ok(())
             }
-            _ => self.protocol.zab.forward(payload).map_err(|error| match error {
+            _ => self.protocol.forward(payload).map_err(|error| match error {
                 ForwardError::NotSynced => ProposalError::NotServing,
                 ForwardError::Full => ProposalError::Busy,
             }),
@@ -135,15 +135,15 @@ impl Running {
     pub(super) fn advance(&mut self, outputs: &mut Outputs) -> Result<(), ConsensusError> {
         let now = self.now.time;
         while outputs.is_empty() {
-            self.protocol.zab.hold_requests(self.is_full());
+            self.protocol.hold_requests(self.is_full());
             if let Some(notice) = self.protocol.take_notice() {
                 self.handle_notice(notice, outputs);
             } else if self.protocol.advance_election(self.now) {
-            } else if let Some(output) = self.protocol.zab.poll_output() {
+            } else if let Some(output) = self.protocol.poll_zab(true) {
                 self.handle_zab_output(output, outputs)?;
             } else if let Some((id, batch)) = self.protocol.next_batch() {
                 outputs.push_back(ConsensusOutput::Store(StorageTask::Write { id, batch }));
-            } else if let Some(output) = self.snapshots.poll(now, &mut self.protocol.zab) {
+            } else if let Some(output) = self.snapshots.poll(now, &mut self.protocol) {
                 outputs.push_back(output);
             } else if !self.protocol.begin_election(now) && !self.follow_voters(outputs) {
                 break;
@@ -190,7 +190,7 @@ impl Running {
             ZabOutput::SnapshotNeeded { at_least } => self.snapshots.need(at_least),
             ZabOutput::SaveChunk(chunk) => self.snapshots.receive(chunk),
             ZabOutput::Forwarded { from, payload } if payload.len() > MAX_PAYLOAD_LEN => {
-                self.protocol.zab.reject(now, from, "a proposal that is too large".to_owned());
+                self.protocol.reject(now, from, "a proposal that is too large".to_owned());
             }
             ZabOutput::Forwarded { payload, .. } => self.append(payload),
             ZabOutput::Established { epoch } | ZabOutput::Synced { epoch } => {
@@ -221,7 +221,7 @@ impl Running {
     fn follow_voters(&mut self, outputs: &mut Outputs) -> bool {
         let (protocol, now) = (&mut self.protocol, self.now.time);
         protocol.update_role(now);
-        let is_settled = protocol.zab.membership().previous.is_none() && self.proposed.is_empty();
+        let is_settled = protocol.zab().membership().previous.is_none() && self.proposed.is_empty();
         let Some(reason) = is_settled.then(|| protocol.hand_over_if_due(now)).flatten() else {
             return false;
         };
@@ -232,18 +232,18 @@ impl Running {
 
     /// Adds a proposal to the leader's log, or keeps it for the next epoch.
     fn append(&mut self, payload: Bytes) {
-        if !self.awaiting_epoch.is_empty() || self.protocol.zab.next_zxid().is_none() {
+        if !self.awaiting_epoch.is_empty() || self.protocol.zab().next_zxid().is_none() {
             return self.awaiting_epoch.push_back(payload);
         }
         let load = Load::one(payload.len());
-        if let Ok(zxid) = self.protocol.zab.propose(payload) {
+        if let Ok(zxid) = self.protocol.propose(payload) {
             self.proposed.push(zxid, load);
         }
     }
 
     /// Returns whether a leader takes no further proposals for now.
     fn is_full(&self) -> bool {
-        let zab = &self.protocol.zab;
+        let zab = self.protocol.zab();
         let is_leaving = !self.proposed.is_empty()
             && (zab.quorum().weight(self.server) == 0 || self.protocol.wants_to_give_way());
         is_leaving || !self.awaiting_epoch.is_empty() || self.proposed.load().reaches(limits::PROPOSALS)
@@ -259,6 +259,6 @@ impl Running {
 
 /// Adds the voters in effect, without which there might be no quorum.
 fn with_voters(protocol: &Protocol, mut members: BTreeSet<ServerId>) -> BTreeSet<ServerId> {
-    members.extend(protocol.zab.quorum().voters());
+    members.extend(protocol.zab().quorum().voters());
     members
 }

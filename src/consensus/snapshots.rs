@@ -7,8 +7,8 @@ use bytes::{Bytes, BytesMut};
 
 use crate::codec;
 use crate::types::{Lineage, SnapshotChunk, Time, Zxid};
-use crate::zab::Zab;
 
+use super::protocol::Protocol;
 use super::{ConsensusOutput, StorageTask};
 
 /// How many bytes are read or saved at a time.
@@ -101,14 +101,14 @@ impl Snapshots {
     }
 
     /// Returns the next chunk to save, or the request for a snapshot if one is due.
-    pub(super) fn poll(&mut self, now: Time, zab: &mut Zab) -> Option<ConsensusOutput> {
+    pub(super) fn poll(&mut self, now: Time, protocol: &mut Protocol) -> Option<ConsensusOutput> {
         if self.in_flight.is_some() {
             return None;
         }
         if let Some(chunk) = self.received.take() {
             let Some(transfer) = self.transfer.as_mut().filter(|read| read.len() as u64 == chunk.offset)
             else {
-                self.refuse(now, zab);
+                self.refuse(now, protocol);
                 return None;
             };
             transfer.extend_from_slice(&chunk.bytes);
@@ -122,9 +122,9 @@ impl Snapshots {
                 Some(self.save(chunk, true))
             }
             None if self.transfer.is_none() && (self.needed.is_some() || self.delivered >= self.every) => {
-                let zxid = zab.delivered();
+                let zxid = protocol.zab().delivered();
                 (self.needed, self.delivered) = (None, 0);
-                self.own = Some(Own::Requested(zxid, zab.lineage(zxid)));
+                self.own = Some(Own::Requested(zxid, protocol.zab().lineage(zxid)));
                 Some(ConsensusOutput::TakeSnapshot { zxid })
             }
             Some(Own::Requested(..)) | None => None,
@@ -135,7 +135,7 @@ impl Snapshots {
     pub(super) fn handle_saved(
         &mut self,
         now: Time,
-        zab: &mut Zab,
+        protocol: &mut Protocol,
         (zxid, offset): (Zxid, u64),
         is_saved: bool,
         outputs: &mut VecDeque<ConsensusOutput>,
@@ -145,24 +145,24 @@ impl Snapshots {
         };
         if chunk.is_own {
             if self.own.take_if(|_| chunk.is_last || !is_saved).is_some() && is_saved {
-                zab.handle_own_snapshot(zxid);
+                protocol.handle_own_snapshot(zxid);
             }
             return;
         }
         if !is_saved {
-            return self.refuse(now, zab);
+            return self.refuse(now, protocol);
         }
         if chunk.is_last {
             let Some((lineage, state)) = self.transfer.take().and_then(|read| decode(read.freeze())) else {
-                return self.refuse(now, zab);
+                return self.refuse(now, protocol);
             };
-            if !zab.accept_snapshot(now, lineage) {
+            if !protocol.accept_snapshot(now, lineage) {
                 return;
             }
             self.delivered = 0;
             outputs.push_back(ConsensusOutput::Restore { zxid, state });
         }
-        zab.handle_chunk_saved(now, zxid, offset);
+        protocol.handle_chunk_saved(now, zxid, offset);
     }
 
     fn save(&mut self, chunk: SnapshotChunk, is_own: bool) -> ConsensusOutput {
@@ -171,8 +171,8 @@ impl Snapshots {
         ConsensusOutput::Store(StorageTask::SaveSnapshot(chunk))
     }
 
-    fn refuse(&mut self, now: Time, zab: &mut Zab) {
+    fn refuse(&mut self, now: Time, protocol: &mut Protocol) {
         self.transfer = None;
-        zab.handle_snapshot_refused(now);
+        protocol.handle_snapshot_refused(now);
     }
 }

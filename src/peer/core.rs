@@ -53,7 +53,7 @@ impl Core {
         // A storage may keep entries that were purged, and reports them again at the next start. They may need a version of a
         // machine, or a setting, that every program has dropped since. Only the entries after the snapshot are sure to work.
         if state.as_ref().is_some_and(|state| state.feature_level >= MACHINES_LEVEL) {
-            protocol.zab.withhold_before_snapshot();
+            protocol.withhold_before_snapshot();
         }
         Self {
             protocol,
@@ -93,12 +93,12 @@ impl Core {
     pub(super) fn is_read_only(&self, now: Time) -> bool {
         let delay = self.protocol.looking_since().zip(self.config.timing.read_only_after);
         delay.is_some_and(|(since, delay)| now.since(since) >= delay)
-            && !self.protocol.zab.may_have_lost_data()
+            && !self.protocol.zab().may_have_lost_data()
     }
 
     /// Returns whether `server` is this leader, or is synced with it.
     pub(super) fn is_synced(&self, server: ServerId) -> bool {
-        let mut learners = self.protocol.zab.learners();
+        let mut learners = self.protocol.zab().learners();
         server == self.config.server || learners.any(|learner| learner.server == server && learner.synced)
     }
 
@@ -108,7 +108,7 @@ impl Core {
         if server == self.config.server {
             own
         } else {
-            self.protocol.zab.highest_level_of(server).unwrap_or(0).min(own)
+            self.protocol.zab().highest_level_of(server).unwrap_or(0).min(own)
         }
     }
 

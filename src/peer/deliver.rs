@@ -35,7 +35,7 @@ impl Peer {
     /// Like [`replay`](Self::replay).
     pub(crate) fn replay_decoded(&mut self, entries: DecodedEntries) {
         for (zxid, decoded) in entries.0 {
-            if self.replay_after().is_some_and(|after| self.core.protocol.zab.continues_with(after, zxid)) {
+            if self.replay_after().is_some_and(|after| self.core.protocol.zab().continues_with(after, zxid)) {
                 self.deliver_decoded(zxid, decoded);
             }
         }
@@ -140,12 +140,12 @@ impl Peer {
         };
         if matches!(kind, EntryKind::Install | EntryKind::Continue) {
             // So a program without this machine notices that when it starts.
-            self.core.protocol.zab.persist_committed();
+            self.core.protocol.persist_committed();
         }
         if self.replica.changes.iter().any(|change| concerns_members(&change.path)) {
             // Persist the commit point, so that a restart applies this change again. The restarted server needs the
             // addresses of all voters.
-            self.core.protocol.zab.persist_committed();
+            self.core.protocol.persist_committed();
             // Do not refresh the members while this server catches up with a leader: an older list might not contain
             // that leader. The members are refreshed when the server starts to serve.
             if self.is_serving() || self.core.protocol.role() == Role::Looking {

@@ -35,7 +35,7 @@ impl Lag {
     /// then, or so far that it was not even sent the latest commits. Without the second condition, all learners would disconnect
     /// their clients whenever all of them are slow.
     pub(super) fn measure(&mut self, core: &Core) -> bool {
-        let (zab, timing, was_unfit) = (&core.protocol.zab, &core.config.timing, self.is_unfit());
+        let (zab, timing, was_unfit) = (core.protocol.zab(), &core.config.timing, self.is_unfit());
         let (committed, now) = (zab.leader_committed(), core.now.time);
         let (awaited, since) = *self.awaited.get_or_insert((committed, now));
         if core.state.applied >= awaited {

@@ -65,7 +65,7 @@ impl Peer {
             return true;
         }
         let payload = self.core.message_encoder.encode(&request);
-        let is_sent = payload.is_ok_and(|payload| self.core.protocol.zab.forward(payload).is_ok());
+        let is_sent = payload.is_ok_and(|payload| self.core.protocol.forward(payload).is_ok());
         if is_sent {
             self.clients.handle_sent(&request);
         }
@@ -86,7 +86,7 @@ impl Peer {
             self.handle_leader_request(self.core.config.server, request);
         } else if let Ok(payload) = self.core.message_encoder.encode(&request) {
             // A failure to send can be ignored, because ZAB reports a lost link separately.
-            let _lost_with_the_link = self.core.protocol.zab.forward_urgent(payload);
+            let _lost_with_the_link = self.core.protocol.forward_urgent(payload);
         }
     }
 
@@ -220,7 +220,7 @@ impl Peer {
                 }
                 ConfirmedReply::Heartbeats(ack) => {
                     if let Ok(payload) = self.core.message_encoder.encode(&UrgentReply::Heartbeats(ack)) {
-                        self.core.protocol.zab.reply_urgent(server, payload);
+                        self.core.protocol.reply_urgent(server, payload);
                     }
                 }
             }
@@ -240,7 +240,7 @@ impl Peer {
             self.leader_replies.push_back(reply);
             self.handle_leader_replies();
         } else if let Ok(payload) = self.core.message_encoder.encode(&reply) {
-            self.core.protocol.zab.reply(to, payload);
+            self.core.protocol.reply(to, payload);
         }
     }
 

@@ -233,11 +233,9 @@ impl Peer {
                 }
             }
             Input::Persisted(id) => self.core.protocol.handle_persisted(now.time, id),
-            Input::LogRead { after, entries } => {
-                self.core.protocol.zab.handle_log_read(now.time, after, entries)
-            }
+            Input::LogRead { after, entries } => self.core.protocol.handle_log_read(now.time, after, entries),
             Input::SnapshotRead { learner, chunk } => {
-                self.core.protocol.zab.handle_snapshot_read(now.time, learner, chunk)
+                self.core.protocol.handle_snapshot_read(now.time, learner, chunk)
             }
             Input::SnapshotSaved { zxid, offset } => {
                 match self.replica.handle_snapshot_saved(&mut self.core, zxid, offset) {
@@ -376,9 +374,9 @@ impl Peer {
             read_only: self.core.is_read_only(now.time),
             missing: self.core.protocol.missing_voters(),
             leader: self.core.protocol.leader(),
-            epoch: self.core.protocol.zab.current_epoch(),
-            logged: self.core.protocol.zab.durable_tip(),
-            committed: self.core.protocol.zab.committed(),
+            epoch: self.core.protocol.zab().current_epoch(),
+            logged: self.core.protocol.zab().durable_tip(),
+            committed: self.core.protocol.zab().committed(),
             applied: self.core.state.applied,
             has_pending_events: self.clients.has_pending_events(),
             digest: self.core.state.digest_for_status(),
@@ -408,7 +406,7 @@ impl Peer {
     #[must_use]
     pub fn machines(&self) -> Vec<MachineStatus> {
         let last_change = self.core.state.tree.lookup(NODES).map(|(stat, _)| stat.mzxid);
-        self.core.state.machines.statuses(last_change > Some(self.core.protocol.zab.history_start()))
+        self.core.state.machines.statuses(last_change > Some(self.core.protocol.zab().history_start()))
     }
 
     /// Returns why the peer has halted, if a machine has failed during the [replay](Self::replay).
@@ -431,8 +429,8 @@ impl Peer {
     /// has halted.
     #[must_use]
     pub fn final_batch(&self) -> Option<WriteBatch> {
-        let committed = self.core.protocol.zab.committed();
-        let is_recordable = committed > Zxid::ZERO && self.core.protocol.zab.is_settled() && !self.halted;
+        let committed = self.core.protocol.zab().committed();
+        let is_recordable = committed > Zxid::ZERO && self.core.protocol.zab().is_settled() && !self.halted;
         is_recordable.then(|| WriteBatch { ops: vec![LogOp::Committed(committed)] })
     }
 
@@ -493,12 +491,12 @@ impl Peer {
 
     /// Returns the ensemble that this server belongs to, or `None` if it has not joined one.
     pub(crate) fn ensemble(&self) -> Option<EnsembleId> {
-        self.core.protocol.zab.ensemble()
+        self.core.protocol.zab().ensemble()
     }
 
     /// Returns the zxid of the newest saved snapshot, if there is one.
     pub(crate) fn newest_snapshot(&self) -> Option<Zxid> {
-        self.core.protocol.zab.newest_snapshot()
+        self.core.protocol.zab().newest_snapshot()
     }
 
     /// Flips a bit in the tree, as faulty memory could.

@@ -29,8 +29,8 @@ impl Peer {
             }
             Message::Members { version, members } => self.handle_members(version, members),
             Message::Zab(message) => {
-                protocol.zab.set_feature_level(self.core.state.feature_level);
-                return protocol.zab.handle_message(now, from, message);
+                protocol.set_feature_level(self.core.state.feature_level);
+                return protocol.handle_zab_message(now, from, message);
             }
         }
         self.handle_notices();
@@ -83,10 +83,10 @@ impl Peer {
     /// Returns the next output of ZAB. A leader accepts requests of other servers only while it has capacity for them.
     fn poll_zab(&mut self) -> Option<ZabOutput> {
         let is_full = self.leader.as_ref().is_some_and(|leader| !leader.has_capacity(&self.core, false));
-        self.core.protocol.zab.hold_requests(is_full);
+        self.core.protocol.hold_requests(is_full);
         // Entries that cannot be applied now stay in ZAB, where flow control limits their number.
-        self.core.protocol.zab.hold_deliveries(self.replica.is_cloning());
-        self.core.protocol.zab.poll(!self.clients.has_pending_events())
+        self.core.protocol.hold_deliveries(self.replica.is_cloning());
+        self.core.protocol.poll_zab(!self.clients.has_pending_events())
     }
 
     /// Hands the leadership over if this leader has lost its vote, or has found a clearly better voter. Returns whether it did.
@@ -159,14 +159,14 @@ impl Peer {
                     Err(error) => {
                         // Later requests on this link wait for the answer to this one. So the link has to be reset.
                         let what = format!("a request that cannot be decoded: {error}");
-                        self.core.protocol.zab.reject(self.core.now.time, from, what);
+                        self.core.protocol.reject(self.core.now.time, from, what);
                     }
                 }
             }
             ZabOutput::RepliedUrgent { payload } => match codec::decode(&payload) {
                 Ok(UrgentReply::Heartbeats(ack)) => self.answer_heartbeats(&ack),
                 Err(error) => {
-                    if let Some(leader) = self.core.protocol.zab.leader() {
+                    if let Some(leader) = self.core.protocol.zab().leader() {
                         self.report_misbehaviour(leader, format!("a reply that cannot be decoded: {error}"));
                     }
                 }
@@ -177,9 +177,9 @@ impl Peer {
                     self.handle_leader_replies();
                 }
                 Err(error) => {
-                    if let Some(leader) = self.core.protocol.zab.leader() {
+                    if let Some(leader) = self.core.protocol.zab().leader() {
                         let what = format!("a reply that cannot be decoded: {error}");
-                        self.core.protocol.zab.reject(self.core.now.time, leader, what);
+                        self.core.protocol.reject(self.core.now.time, leader, what);
                     }
                 }
             },
@@ -221,7 +221,7 @@ impl Peer {
     /// apply within its work limit. Applying more than that would delay the election.
     fn finish_serving(&mut self) {
         while !self.replica.apply_queue.is_step_full(&self.core)
-            && let Some(delivery) = self.core.protocol.zab.poll_delivery()
+            && let Some(delivery) = self.core.protocol.poll_delivery()
         {
             self.handle_zab_output(delivery);
         }
@@ -256,7 +256,7 @@ impl Peer {
     pub(super) fn learner_lags(&self, now: Now) -> Vec<LearnerLag> {
         self.core
             .protocol
-            .zab
+            .zab()
             .learners()
             .map(|learner| LearnerLag {
                 server: learner.server,

@@ -47,7 +47,7 @@ impl Peer {
         match (protocol.missing_voters(), protocol.founding_problem(now)) {
             (Some(missing), Some(problem)) => NotServing::OtherData(missing, problem),
             // A server without data can still be a guest.
-            _ if !is_member && protocol.zab.durable_tip() > Zxid::ZERO => NotServing::NotAMember,
+            _ if !is_member && protocol.zab().durable_tip() > Zxid::ZERO => NotServing::NotAMember,
             (Some(missing), None) => match protocol.cause_of_loss() {
                 Some(cause) => NotServing::MayHaveLostData { missing, cause: cause.to_owned() },
                 None => NotServing::NoLeader(missing),
@@ -77,7 +77,7 @@ impl Peer {
         self.continue_start_check();
         self.request_start_check();
         // A new leader knows of no disagreement, and would leave this observer out when the deciding voter returns.
-        if self.replica.lacks_verdict() && !self.core.protocol.zab.is_voter() {
+        if self.replica.lacks_verdict() && !self.core.protocol.zab().is_voter() {
             self.request_comparison();
         }
     }
@@ -149,7 +149,7 @@ impl Peer {
             self.core.event(PeerEvent::NotServing);
             self.clients.close_all(&mut self.core);
         } else {
-            self.core.event(PeerEvent::Serving { epoch: self.core.protocol.zab.current_epoch() });
+            self.core.event(PeerEvent::Serving { epoch: self.core.protocol.zab().current_epoch() });
         }
     }
 
@@ -171,9 +171,9 @@ impl Peer {
     pub fn accepts_writes(&self) -> bool {
         match &self.leader {
             Some(leader) => {
-                self.core.protocol.zab.next_zxid().is_some() && leader.has_capacity(&self.core, true)
+                self.core.protocol.zab().next_zxid().is_some() && leader.has_capacity(&self.core, true)
             }
-            None => self.core.protocol.zab.can_forward(),
+            None => self.core.protocol.zab().can_forward(),
         }
     }
 

@@ -32,7 +32,7 @@ impl Peer {
         let limit = if may_not_be_asked && !is_asked { core.config.timing.sync_timeout() } else { MAX_WAIT };
         let is_needed = !core.state.machines.is_empty()
             && !(1..PROGRAMS_LEVEL).contains(&level)
-            && !core.protocol.zab.quorum().is_reached(|voter| voter == core.config.server);
+            && !core.protocol.zab().quorum().is_reached(|voter| voter == core.config.server);
         if is_needed && check.is_waiting(core.now.time, limit) {
             return;
         }
@@ -41,7 +41,7 @@ impl Peer {
         }
         self.replica.start_check = None;
         if self.leader.is_none() && self.serves_clients() {
-            self.core.event(PeerEvent::Serving { epoch: self.core.protocol.zab.current_epoch() });
+            self.core.event(PeerEvent::Serving { epoch: self.core.protocol.zab().current_epoch() });
         }
     }
 

@@ -77,7 +77,7 @@ impl Clients {
         let Some(Connecting { resume: Some((_, password)), .. }) = self.table.connecting(client) else {
             return;
         };
-        let is_own = core.protocol.zab.membership().ensemble.is_none_or(|own| password.is_from(own));
+        let is_own = core.protocol.zab().membership().ensemble.is_none_or(|own| password.is_from(own));
         let reason = if is_own { CloseReason::Expired } else { CloseReason::OtherHistory };
         self.refuse_connect(core, client, reason);
     }
@@ -85,5 +85,5 @@ impl Clients {
 
 /// Returns whether this server has applied a transaction with this zxid.
 fn has_applied(core: &Core, zxid: Zxid) -> bool {
-    zxid <= core.state.applied && core.protocol.zab.has_history_of(zxid)
+    zxid <= core.state.applied && core.protocol.zab().has_history_of(zxid)
 }

@@ -129,7 +129,7 @@ fn is_machine(core: &Core, path: &str) -> bool {
 
 /// Returns the operations of the transaction at `zxid` and its size in bytes, if it is still in memory.
 fn operations(core: &Core, zxid: Zxid) -> Option<(impl Iterator<Item = Txn>, usize)> {
-    let payload = core.protocol.zab.payload(zxid)?;
+    let payload = core.protocol.zab().payload(zxid)?;
     let size = payload.len();
     // The values are copied: a client may keep them, and the payload may be part of a long frame.
     let (_, transaction): (EntryKind, Transaction) = codec::decode(&payload).ok()?;

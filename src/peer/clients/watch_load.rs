@@ -65,13 +65,13 @@ impl Clients {
     /// Disconnects the busy clients if a transaction has waited too long, and too many events were sent during that
     /// wait. Call this for each applied transaction, before its events are sent. `spared` stays connected.
     pub(super) fn limit_watch_load(&mut self, core: &mut Core, spared: Option<ClientId>) {
-        let (load, applied, tip) = (&mut self.watch_load, core.state.applied, core.protocol.zab.tip());
+        let (load, applied, tip) = (&mut self.watch_load, core.state.applied, core.protocol.zab().tip());
         if applied > load.waiting {
             *load = WatchLoad { waiting: tip, ..WatchLoad::default() };
         }
         load.transactions += 1;
         load.took += load.busy_at.map_or(Duration::ZERO, |last| core.now.time.since(last));
-        load.busy_at = (core.protocol.zab.committed().min(core.protocol.zab.durable_tip()) > applied)
+        load.busy_at = (core.protocol.zab().committed().min(core.protocol.zab().durable_tip()) > applied)
             .then_some(core.now.time);
         let limit = core.config.limits.events_per_transaction;
         if load.total <= limit || load.took < GRACE {

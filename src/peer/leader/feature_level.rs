@@ -22,7 +22,7 @@ impl Leader {
         if core.config.highest_introduced <= known {
             return;
         }
-        let common = core.protocol.zab.common_feature_level().unwrap_or_default();
+        let common = core.protocol.zab().common_feature_level().unwrap_or_default();
         let level = common.min(core.config.highest_introduced).max(core.config.levels.lowest);
         self.require_level(core, level);
     }

@@ -208,11 +208,11 @@ impl Leader {
                 let ack = HeartbeatAck { round, ended: sessions };
                 self.send_if_leading(core, from, ConfirmedReply::Heartbeats(ack));
             }
-            LeaderRequest::ReadIndex { token } if core.protocol.zab.is_confirmed_by(from) => {
-                self.reply(from, core.protocol.zab.committed(), LeaderReply::ReadIndex { token });
+            LeaderRequest::ReadIndex { token } if core.protocol.zab().is_confirmed_by(from) => {
+                self.reply(from, core.protocol.zab().committed(), LeaderReply::ReadIndex { token });
             }
             LeaderRequest::ReadIndex { token } => {
-                let committed = core.protocol.zab.committed();
+                let committed = core.protocol.zab().committed();
                 self.reply_if_leading(core, from, committed, LeaderReply::ReadIndex { token });
             }
             LeaderRequest::Digest { zxid, digest } => self.record_summary(core, from, zxid, digest.into()),
@@ -273,7 +273,7 @@ impl Leader {
     /// Returns when the next sessions are to be closed. None are closed while the next epoch is starting: the requests
     /// that wait for that epoch may show that a session is alive. Nor are any closed while the quorum is missing.
     pub(super) fn next_expiry(&self, core: &Core) -> Option<Time> {
-        let may_expire = self.epoch_accepts_proposals(core) && !core.protocol.zab.misses_quorum();
+        let may_expire = self.epoch_accepts_proposals(core) && !core.protocol.zab().misses_quorum();
         if may_expire { self.sessions.next_expiry() } else { None }
     }
 
@@ -294,12 +294,12 @@ impl Leader {
 
     /// Returns whether the epoch has zxids left, and no request waits for the next epoch.
     pub(super) fn epoch_accepts_proposals(&self, core: &Core) -> bool {
-        self.awaiting_epoch.is_empty() && core.protocol.zab.next_zxid().is_some()
+        self.awaiting_epoch.is_empty() && core.protocol.zab().next_zxid().is_some()
     }
 
     /// Returns the zxid of the next proposal, unless too many proposals are outstanding or the next epoch is starting.
     fn available_zxid(&self, core: &Core) -> Option<Zxid> {
-        if self.proposed.is_full(&core.config.limits) { None } else { core.protocol.zab.next_zxid() }
+        if self.proposed.is_full(&core.config.limits) { None } else { core.protocol.zab().next_zxid() }
     }
 
     /// Returns an error unless the session may make requests.
@@ -309,7 +309,7 @@ impl Leader {
 
     /// Proposes a write of the servers themselves.
     pub(super) fn propose_own(&mut self, core: &mut Core, write: &Write) -> Result<Zxid, ErrorCode> {
-        let zxid = core.protocol.zab.next_zxid().ok_or(ErrorCode::Throttled)?;
+        let zxid = core.protocol.zab().next_zxid().ok_or(ErrorCode::Throttled)?;
         let txn = core.state.tree.prepare(&mut self.outstanding, &superuser(), zxid, core.wall_time(), write);
         self.propose(core, zxid, SessionId::NONE, None, None, txn.map_err(|refusal| refusal.code)?);
         Ok(zxid)
@@ -332,7 +332,7 @@ impl Leader {
         // This cannot fail: the size of writes was checked, and all other transactions are small.
         let Ok(payload) = self.entry_encoder.encode(&(kind, &transaction)) else { return };
         let len = payload.len();
-        let proposed = core.protocol.zab.propose(payload).ok();
+        let proposed = core.protocol.propose(payload).ok();
         debug_assert_eq!(proposed, Some(zxid), "the caller must pass ZAB's next zxid");
         self.numbered.proposed(&transaction);
         self.versions.record_proposal(zxid, kind, &transaction.txn);
@@ -344,7 +344,7 @@ impl Leader {
         let Origin { server, client, number } = origin;
         // If the session has ended, the client's server must first apply the session's earlier requests and the transaction
         // that closes it. So those requests are answered before this refusal.
-        let after = if code == ErrorCode::SessionExpired { core.protocol.zab.tip() } else { Zxid::ZERO };
+        let after = if code == ErrorCode::SessionExpired { core.protocol.zab().tip() } else { Zxid::ZERO };
         self.reply(server, after, LeaderReply::Denied { client, number, code });
     }
 
@@ -359,7 +359,7 @@ impl Leader {
     }
 
     fn send_if_leading(&mut self, core: &mut Core, to: ServerId, reply: ConfirmedReply) {
-        let confirmation = core.protocol.zab.confirm(core.now.time);
+        let confirmation = core.protocol.confirm(core.now.time);
         match self.confirmations.back_mut() {
             Some((last, replies)) if *last == confirmation => replies.push((to, reply)),
             _ => self.confirmations.push_back((confirmation, vec![(to, reply)])),

@@ -110,7 +110,7 @@ impl Programs {
         let before = expected(self);
         let is_overdue = |since: Time| core.now.time.since(since) >= core.config.timing.sync_timeout();
         self.learners.retain(|server, learner| {
-            let is_absent = core.protocol.zab.highest_level_of(*server).is_none();
+            let is_absent = core.protocol.zab().highest_level_of(*server).is_none();
             learner.absent_since = is_absent.then(|| learner.absent_since.unwrap_or(core.now.time));
             learner.absent_since.is_none_or(|since| !learner.is_trusted && !is_overdue(since))
         });
@@ -141,14 +141,14 @@ impl Programs {
         self.awaits_statement =
             !self.is_quorum(core, has_stated) || !learners.all(|it| has_stated(it) || it.is_silent);
         let mut servers =
-            core.protocol.zab.learners().map(|learner| learner.server).chain([core.config.server]);
+            core.protocol.zab().learners().map(|learner| learner.server).chain([core.config.server]);
         self.are_current = servers.all(|server| core.level_shared_with(server) >= PROGRAMS_LEVEL);
     }
 
     /// Returns whether the leader and these learners are a quorum.
     fn is_quorum(&self, core: &Core, counts: impl Fn(&Learner) -> bool) -> bool {
         let counts = |server| server == core.config.server || self.learners.get(&server).is_some_and(&counts);
-        core.protocol.zab.quorum().is_reached(counts)
+        core.protocol.zab().quorum().is_reached(counts)
     }
 
     fn is_decided(&self, core: &Core, number: u64) -> bool {

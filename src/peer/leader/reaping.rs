@@ -54,7 +54,7 @@ impl Leader {
         let rest = limit.saturating_sub(due.len());
         due.extend(core.state.tree.nodes_to_reap_since(trusted, now.wall, stable_for, rest));
         for path in due {
-            let Some(zxid) = core.protocol.zab.next_zxid() else { return };
+            let Some(zxid) = core.protocol.zab().next_zxid() else { return };
             let txn = core.state.tree.prepare_reap(&mut self.outstanding, zxid, now.wall, &path);
             if let Some(txn) = txn {
                 self.propose(core, zxid, SessionId::NONE, None, None, txn);

@@ -18,7 +18,7 @@ impl Leader {
     /// Opens a session. Returns whether that was possible.
     pub(super) fn open_session(&mut self, core: &mut Core, origin: Origin, timeout_millis: u32) -> bool {
         self.sessions.has_had_client = true;
-        let Some(zxid) = core.protocol.zab.next_zxid() else { return false };
+        let Some(zxid) = core.protocol.zab().next_zxid() else { return false };
         let limits = &core.config.limits;
         if !self.proposed.has_room_to_open(limits) || self.sessions.len(&core.state) >= limits.sessions {
             return false;
@@ -27,7 +27,7 @@ impl Leader {
         let timeout_millis = negotiate_timeout(timeout_millis, timing.session_min, timing.session_max);
         let mut password = [0; 16];
         core.rng.fill(&mut password);
-        let password = match core.protocol.zab.membership().ensemble {
+        let password = match core.protocol.zab().membership().ensemble {
             Some(ensemble) => Password::for_ensemble(ensemble, password),
             None => Password::new(password),
         };
@@ -56,7 +56,7 @@ impl Leader {
             // yet. In that case, the other leader may have created the session. Or this server may have proposed to
             // close the session, and that proposal will never be committed. So a quorum has to confirm first that this
             // server leads.
-            let tip = core.protocol.zab.tip();
+            let tip = core.protocol.zab().tip();
             return self.reply_if_leading(core, server, tip, LeaderReply::NotResumed { client });
         };
         let displaced = self.sessions.owners.set(session, (server, client));
@@ -67,7 +67,7 @@ impl Leader {
         // the session while the client believes it to be alive.
         // A session's id is normally the zxid of its creation. But an id imported from ZooKeeper can be larger than
         // every zxid, so the zxid to wait for is capped at the end of the log.
-        let known = Zxid::from_u64(session.as_u64()).min(core.protocol.zab.tip());
+        let known = Zxid::from_u64(session.as_u64()).min(core.protocol.zab().tip());
         let resumed = LeaderReply::Resumed { client, session, password, timeout_millis };
         self.reply_if_leading(core, server, known, resumed);
     }
@@ -130,7 +130,7 @@ impl Leader {
         // A leader that runs but cannot propose is not stalled. Otherwise it would have no excuse left for a real stall.
         self.sessions.deadlines.advance_clock(now);
         // Without a quorum, no client can renew its session. An expiry would wait in the log, and count if this server leads again.
-        let misses_quorum = core.protocol.zab.misses_quorum();
+        let misses_quorum = core.protocol.zab().misses_quorum();
         // Nor can it while all servers compare their machines. The first client of any server shows that this has ended.
         let all_may_compare = is_unverified && !self.sessions.has_had_client;
         self.sessions.deadlines.set_paused(misses_quorum || all_may_compare);
@@ -185,7 +185,7 @@ impl Leader {
         origin: Option<Origin>,
         limit: usize,
     ) -> u64 {
-        let Some(zxid) = core.protocol.zab.next_zxid() else { return 1 };
+        let Some(zxid) = core.protocol.zab().next_zxid() else { return 1 };
         let (tree, outstanding) = (&core.state.tree, &mut self.outstanding);
         let (txn, removed) = match tree.prepare_partial_close(outstanding, zxid, session, limit) {
             Some(paths) => {

@@ -66,7 +66,7 @@ enum Change {
 
 impl Versions {
     pub(super) fn new(core: &Core) -> Self {
-        let (last_command, (proposed, failures)) = (core.protocol.zab.tip(), Default::default());
+        let (last_command, (proposed, failures)) = (core.protocol.zab().tip(), Default::default());
         Self { proposed, last_command, last_close: Zxid::ZERO, trial: None, failures }
     }
 
@@ -209,7 +209,7 @@ impl Leader {
         }
         let own = &core.config.machines.program;
         let members = core.members.in_effect().members().map(|(server, _)| server);
-        let servers = members.chain(core.protocol.zab.learners().map(|learner| learner.server));
+        let servers = members.chain(core.protocol.zab().learners().map(|learner| learner.server));
         let program_of = |server| match server == core.config.server {
             true => Some(own),
             false => self.programs.of(server).filter(|_| core.is_synced(server)),

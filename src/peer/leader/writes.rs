@@ -48,7 +48,7 @@ impl Leader {
             if request.is_some_and(|r| self.numbered.is_false_retry(&core.state, session, r.id, &write)) {
                 return Err(ErrorCode::BadArguments);
             }
-            core.protocol.zab.next_zxid()
+            core.protocol.zab().next_zxid()
         } else if request.is_some_and(|r| {
             self.numbered.has_too_many_answers(&core.state, session, r, core.config.limits.answers_len)
         }) {

@@ -29,7 +29,7 @@ impl MemberChanges {
         let mut notes = members.notes.clone();
         if notes.guests.len() >= MAX_GUESTS {
             let is_absent =
-                |guest: &ServerId| core.protocol.zab.learners().all(|learner| learner.server != *guest);
+                |guest: &ServerId| core.protocol.zab().learners().all(|learner| learner.server != *guest);
             let Some(absent) = notes.guests.iter().position(is_absent) else { return };
             notes.guests.remove(absent);
         }

@@ -93,7 +93,8 @@ impl MemberChanges {
             && core.members.next.is_none()
             && self.is_idle(leader, core)
             && core.now.time >= self.next_adoption;
-        if !is_due || !self.quorum_reported_lists(core) || core.protocol.zab.membership().previous.is_some() {
+        if !is_due || !self.quorum_reported_lists(core) || core.protocol.zab().membership().previous.is_some()
+        {
             return;
         }
         let edited = self.edited_lists(core);
@@ -124,7 +125,7 @@ impl MemberChanges {
             // and never be adopted.
             None => {
                 members.address(*server).is_some()
-                    || members.voters() != core.protocol.zab.membership().voters
+                    || members.voters() != core.protocol.zab().membership().voters
             }
         };
         if is_new {
@@ -176,7 +177,7 @@ impl MemberChanges {
     /// Returns whether a quorum of servers have reported their configured lists. The next change records the hashes of
     /// these lists, so a list from before that change cannot be adopted afterwards.
     pub(super) fn quorum_reported_lists(&self, core: &Core) -> bool {
-        core.protocol.zab.quorum().is_reached(|server| self.lists.contains_key(&server))
+        core.protocol.zab().quorum().is_reached(|server| self.lists.contains_key(&server))
     }
 
     /// Returns the fingerprints of the lists that are outdated once `members` take effect.
@@ -229,5 +230,5 @@ impl MemberChanges {
 /// agrees if its entry in `lists` has the same members as `list`.
 fn is_agreed(core: &Core, lists: &Lists<'_>, list: &Ensemble) -> bool {
     let has = |server| lists.get(&server).is_some_and(|other| other.has_same_members(list));
-    core.protocol.zab.quorum().is_reached(has) && Quorum::from(&list.voters()).is_reached(has)
+    core.protocol.zab().quorum().is_reached(has) && Quorum::from(&list.voters()).is_reached(has)
 }

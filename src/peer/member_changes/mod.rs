@@ -128,7 +128,7 @@ impl MemberChanges {
                 if self.proposed > core.state.applied {
                     // The last step is already proposed, and the replies to the earlier requesters are already queued.
                     // So this client needs its own reply.
-                    let is_undone = next.voters() != core.protocol.zab.membership().voters;
+                    let is_undone = next.voters() != core.protocol.zab().membership().voters;
                     let refusal = is_undone.then_some(ErrorCode::NewConfigNoQuorum);
                     self.answer_requesters(leader, self.proposed, refusal);
                 }
@@ -137,11 +137,15 @@ impl MemberChanges {
             // The members are as requested, before and after the change in progress. So that change is not affected.
             Some(next) if members == current && apply_to(next).is_ok_and(|after| after == **next) => {
                 let Origin { server, client, number } = origin;
-                leader.reply(server, core.protocol.zab.tip(), LeaderReply::MembersChanged { client, number });
+                leader.reply(
+                    server,
+                    core.protocol.zab().tip(),
+                    LeaderReply::MembersChanged { client, number },
+                );
                 return Ok(());
             }
             // The client cancels the change.
-            Some(next) if members == current && next.voters() != core.protocol.zab.membership().voters => {
+            Some(next) if members == current && next.voters() != core.protocol.zab().membership().voters => {
                 if !is_expected {
                     return Err(ErrorCode::BadVersion);
                 }
@@ -166,7 +170,7 @@ impl MemberChanges {
             && *change != (MemberChange { expected: change.expected, ..MemberChange::default() })
         {
             self.requesters.push(origin);
-            self.answer_requesters(leader, core.protocol.zab.tip(), None);
+            self.answer_requesters(leader, core.protocol.zab().tip(), None);
             return Ok(());
         }
         if !is_expected {
@@ -181,7 +185,7 @@ impl MemberChanges {
         }
         // Check that the new voters can form a quorum. A server that does not vote yet is assumed to be available,
         // because it may still join. A current voter must already be synced.
-        let may_decide = |server| !core.protocol.zab.quorum().is_voter(server) || core.is_synced(server);
+        let may_decide = |server| !core.protocol.zab().quorum().is_voter(server) || core.is_synced(server);
         if !Quorum::from(&members.voters()).is_reached(may_decide) {
             return Err(ErrorCode::NewConfigNoQuorum);
         }
@@ -200,7 +204,7 @@ impl MemberChanges {
         if self.proposed > core.state.applied || !leader.epoch_accepts_proposals(core) {
             return false;
         }
-        let (membership, voters) = (core.protocol.zab.membership(), next.voters());
+        let (membership, voters) = (core.protocol.zab().membership(), next.voters());
         if membership.previous.is_some() {
             return false;
         }
@@ -214,15 +218,15 @@ impl MemberChanges {
         let joining = || voters.iter().map(|voter| voter.server).filter(|voter| !is_ready(*voter));
         let has_quorum = Quorum::from(&voters).is_reached(is_ready);
         if has_quorum
-            && (joining().all(|server| core.protocol.zab.quorum().is_voter(server))
+            && (joining().all(|server| core.protocol.zab().quorum().is_voter(server))
                 || self.is_configured_by_quorums(core, &next))
         {
             self.phase = Phase::Switching;
-            core.protocol.zab.change_voters(core.now.time, voters);
+            core.protocol.change_voters(core.now.time, voters);
             return true;
         }
         let (now, limit) = (core.now.time, joining_timeout(core));
-        let is_connected = |server| core.protocol.zab.learners().any(|learner| learner.server == server);
+        let is_connected = |server| core.protocol.zab().learners().any(|learner| learner.server == server);
         let since = match self.phase {
             Phase::Joining { waiting_since: Some(since) } if !joining().any(is_connected) => since,
             _ => now,
@@ -237,7 +241,7 @@ impl MemberChanges {
             return (*current.members).clone();
         }
         let mut members = self.with_reachable_address(core.config.server, core.config.ensemble.clone());
-        members.set_voters(&core.protocol.zab.membership().voters);
+        members.set_voters(&core.protocol.zab().membership().voters);
         members.with_overridable(|_| true)
     }
 
@@ -250,7 +254,7 @@ impl MemberChanges {
         is_adopted: bool,
     ) -> Result<(), ErrorCode> {
         self.begun = Some(Begun { members: members.clone(), is_adopted });
-        let membership = core.protocol.zab.membership();
+        let membership = core.protocol.zab().membership();
         if members.voters() == membership.voters
             && membership.previous.is_none()
             && self.quorum_reported_lists(core)
@@ -269,10 +273,10 @@ impl MemberChanges {
         core: &mut Core,
         members: &Ensemble,
     ) -> Result<(), ErrorCode> {
-        let version = core.protocol.zab.next_zxid().ok_or(ErrorCode::Throttled)?;
+        let version = core.protocol.zab().next_zxid().ok_or(ErrorCode::Throttled)?;
         let lists = self.unedited_lists(core, members);
         let outdated = self.outdated_lists(core, members);
-        let ensemble = core.protocol.zab.membership().ensemble.filter(|id| id.origin().is_some());
+        let ensemble = core.protocol.zab().membership().ensemble.filter(|id| id.origin().is_some());
         let text =
             Configuration { members: members.clone().into(), lists, outdated, version, ensemble }.to_string();
         let mut writes = vec![Write::SetData {

@@ -86,7 +86,7 @@ impl Replica {
             outcome = outcome.map_err(|error| check.error().cloned().unwrap_or(error));
         }
         if let Err(MachineError::Panicked { last, .. }) = &mut outcome {
-            *last = core.protocol.zab.tip().max(zxid);
+            *last = core.protocol.zab().tip().max(zxid);
         }
         let outcome = outcome?;
         if ends_version || core.state.machines.skips(zxid) {

@@ -23,7 +23,7 @@ fn value_of_a_change_does_not_keep_its_entry_alive() {
     let answer =
         cluster.ask(client, Request::Query(Query::Changes { path: path.into(), since }, ReadLevel::Session));
     let Ok(Answer::Changes(page)) = answer else { panic!("{answer:?}") };
-    let entry = cluster.peer(sid(1)).core.protocol.zab.payload(page.through).unwrap();
+    let entry = cluster.peer(sid(1)).core.protocol.zab().payload(page.through).unwrap();
     let data = page.changes[0].data.as_ref().unwrap();
     assert_eq!(data, "value");
     assert!(!entry.as_ptr_range().contains(&data.as_ptr()));

@@ -265,14 +265,14 @@ impl Cluster {
     /// Sends an undecodable request to the leader.
     pub(super) fn forward_nonsense(&mut self, server: ServerId) {
         let peer = self.peers.get_mut(&server).unwrap();
-        peer.core.protocol.zab.forward(Bytes::from_static(b"\xff\xff\xff nonsense")).unwrap();
+        peer.core.protocol.forward(Bytes::from_static(b"\xff\xff\xff nonsense")).unwrap();
         self.drain(server);
     }
 
     /// Fills the server's queue of requests for the leader.
     pub(super) fn fill_forward_queue(&mut self, server: ServerId) {
         let payload = Bytes::from(vec![0; 1 << 20]);
-        while self.peers.get_mut(&server).unwrap().core.protocol.zab.forward(payload.clone()).is_ok() {
+        while self.peers.get_mut(&server).unwrap().core.protocol.forward(payload.clone()).is_ok() {
             self.drain(server);
         }
     }
@@ -291,7 +291,7 @@ impl Cluster {
     /// Makes a learner reset its link to the leader.
     pub(super) fn reset_link(&mut self, server: ServerId) {
         let leader = self.leader().unwrap();
-        self.peers.get_mut(&server).unwrap().core.protocol.zab.reject(self.now, leader, "a test".to_owned());
+        self.peers.get_mut(&server).unwrap().core.protocol.reject(self.now, leader, "a test".to_owned());
     }
 
     /// Makes the disk hang: writes do not become durable from now on.

@@ -187,7 +187,7 @@ fn new_sessions_have_their_own_limit_and_leave_room_to_write_and_to_close() {
     let (writer, closer) = (cluster.connect(leader), cluster.connect(leader));
     cluster.disk_latency = Duration::from_millis(100);
     let new: Vec<_> = (0..70).map(|_| cluster.begin_connect(leader, None)).collect();
-    let logged = |cluster: &Cluster| cluster.peer(leader).core.protocol.zab.tip().counter();
+    let logged = |cluster: &Cluster| cluster.peer(leader).core.protocol.zab().tip().counter();
     let before = logged(&cluster);
     assert!(cluster.peer(leader).accepts_writes());
     cluster.send(writer, write(set("/", "x")));
@@ -212,9 +212,9 @@ fn cheap_writes_that_visit_many_nodes_do_not_hold_back_an_expensive_one() {
         let (path, mode) = (format!("{parent}/child").into(), CreateMode::PERSISTENT);
         cluster.send(busy, write(Write::Create { path, data: None, acl: Acl::open(), mode }));
     }
-    let before = cluster.peer(leader).core.protocol.zab.tip();
+    let before = cluster.peer(leader).core.protocol.zab().tip();
     cluster.send(other, write(Write::Multi(vec![set("/", "x"); 80])));
-    assert!(cluster.peer(leader).core.protocol.zab.tip() > before);
+    assert!(cluster.peer(leader).core.protocol.zab().tip() > before);
 }
 
 #[test]

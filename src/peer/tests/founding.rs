@@ -164,7 +164,7 @@ fn copies_of_one_backup_form_one_ensemble_once_a_majority_runs() {
     assert_eq!(serving(&mut cluster, &[1, 2, 3]), [1, 2, 3]);
     assert!(has(&cluster, 3, "/n5") && has(&cluster, 3, "/a"));
     assert_eq!(ensemble(&cluster, 3), ensemble(&cluster, 1));
-    assert_eq!(cluster.peer(sid(3)).core.protocol.zab.membership().voters, list(&[1, 2, 3]));
+    assert_eq!(cluster.peer(sid(3)).core.protocol.zab().membership().voters, list(&[1, 2, 3]));
 }
 
 #[test]

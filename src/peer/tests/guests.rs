@@ -89,7 +89,7 @@ fn removed_server_stays_out_until_it_is_emptied() {
 fn unknown_server_learns_of_the_ensemble_also_while_it_has_no_leader() {
     let mut cluster = Cluster::running(3);
     cluster.connect(sid(1));
-    let own = cluster.peer(sid(1)).core.protocol.zab.ensemble();
+    let own = cluster.peer(sid(1)).core.protocol.zab().ensemble();
     let ask = |cluster: &mut Cluster| {
         let answers = cluster.answers_to(sid(1), sid(9), request_for_votes());
         let [Message::Election { ensemble, notification, .. }] = &answers[..] else { panic!("{answers:?}") };

@@ -44,7 +44,7 @@ pub(super) fn change(
 }
 
 pub(super) fn voters(cluster: &Cluster, server: u64) -> VoterList {
-    cluster.peer(sid(server)).core.protocol.zab.membership().voters.clone()
+    cluster.peer(sid(server)).core.protocol.zab().membership().voters.clone()
 }
 
 pub(super) fn list(servers: &[u64]) -> VoterList {
@@ -102,7 +102,7 @@ fn members_are_not_sent_to_a_server_of_another_ensemble() {
     let mut cluster = Cluster::running(3);
     let admin = cluster.connect_admin(sid(1));
     change(&mut cluster, admin, MemberChange::remove([sid(2)])).unwrap();
-    let own = cluster.peer(sid(1)).core.protocol.zab.ensemble();
+    let own = cluster.peer(sid(1)).core.protocol.zab().ensemble();
     for (ensemble, is_sent) in [(own, true), (None, true), (Some(EnsembleId::new(9)), false)] {
         let notification = Notification {
             state: ServerState::Looking,
@@ -310,10 +310,10 @@ fn repeated_request_is_answered_during_the_last_step() {
     cluster.send(admin, change());
     cluster.run_until("the last step of the change is proposed", |c| {
         let core = &c.peer(leader).core;
-        core.protocol.zab.membership().voters == list(&[2, 3])
+        core.protocol.zab().membership().voters == list(&[2, 3])
             && core.members.next.is_some()
-            && core.protocol.zab.next_zxid().is_some()
-            && core.protocol.zab.tip() > core.state.applied
+            && core.protocol.zab().next_zxid().is_some()
+            && core.protocol.zab().tip() > core.state.applied
     });
     let tag = cluster.send(second, change());
     cluster.run_until("the retry is answered", |c| c.clients[&second].replies.contains_key(&tag));
