@@ -9,8 +9,7 @@ use bytes::Bytes;
 
 use crate::codec;
 use crate::types::{EnsembleId, Recovered, ServerId, Zxid};
-
-use super::protocol::Protocol;
+use crate::zab::Zab;
 
 type Record = (EnsembleId, BTreeMap<ServerId, Zxid>);
 
@@ -21,19 +20,17 @@ pub(crate) fn lost_entry(record: &[u8], server: ServerId, recovered: &Recovered)
     (recovered.membership.ensemble == Some(ensemble) && own > recovered.tip()).then_some(own)
 }
 
-impl Protocol {
-    /// Returns the record of how far each voter has acknowledged, or `None` if there is none.
-    pub(crate) fn acknowledged(&self) -> Option<Bytes> {
-        let voters = Some(self.zab.acknowledged()).filter(|voters| !voters.is_empty())?;
-        codec::encode(&(self.zab.ensemble()?, voters)).ok()
+/// Returns the record of how far each voter has acknowledged, or `None` if there is none.
+pub(super) fn encode(zab: &Zab) -> Option<Bytes> {
+    let voters = zab.acknowledged();
+    if voters.is_empty() {
+        return None;
     }
+    codec::encode(&(zab.ensemble()?, voters)).ok()
+}
 
-    /// Restores a record, unless it is invalid or belongs to another ensemble.
-    pub(crate) fn restore_acknowledged(&mut self, record: &[u8]) {
-        if let Ok((ensemble, voters)) = codec::decode::<Record>(record)
-            && self.zab.ensemble() == Some(ensemble)
-        {
-            self.zab.restore_acknowledged(voters);
-        }
-    }
+/// Returns how far each voter has acknowledged, unless the record is invalid or belongs to another ensemble than `own`.
+pub(super) fn decode(record: &[u8], own: Option<EnsembleId>) -> Option<BTreeMap<ServerId, Zxid>> {
+    let (ensemble, voters) = codec::decode::<Record>(record).ok()?;
+    (own == Some(ensemble)).then_some(voters)
 }

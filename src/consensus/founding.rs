@@ -15,13 +15,16 @@
 //! storage is open, and answers with that claim until it can vote.
 //!
 //! One case remains. Enough servers without the data of an ensemble, which reach no server that has it, found a second one.
+//!
+//! This file has the [verdict](decide). [`Founding`] is the state machine that collects the claims, and applies the verdict.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
+mod claims;
 
 use crate::election::Vote;
 use crate::quorum::Quorum;
 use crate::types::{DiskState, EnsembleId, Epoch, Membership, Recovered, ServerId, Time, WallTime, Zxid};
+
+pub(super) use claims::{Bid, Founding, Revision};
 
 /// The start of the year 2026, in seconds since 1970.
 const YEAR_2026: i64 = 1_767_225_600;
@@ -62,7 +65,7 @@ impl FoundingPolicy {
     }
 
     /// Returns whether an empty server counts as new once all voters have reported that they are empty.
-    pub(super) fn counts_as_new_with_all(self) -> bool {
+    fn counts_as_new_with_all(self) -> bool {
         self.founders == Founders::AllVoters && !self.waits_for_sync
     }
 }
@@ -78,33 +81,17 @@ impl Founders {
     }
 }
 
-/// What a server knows about the data of the others.
-#[derive(Debug)]
-pub(super) struct Founding {
-    /// The servers in this server's own configuration.
-    pub(super) listed: BTreeSet<ServerId>,
-    pub(super) policy: FoundingPolicy,
-    pub(super) sync_timeout: Duration,
-    /// The last claim of each member. A claim does not expire: an ensemble still exists while its servers are down.
-    pub(super) claims: BTreeMap<ServerId, Claim>,
-    pub(super) has_served: bool,
-    /// When a leader next asks the absent servers.
-    pub(super) next_probe: Time,
-    /// The lowest epoch for an ensemble that is founded from this server's copy, whatever the clock shows.
-    pub(super) least_epoch: Epoch,
-}
-
 /// What a server has reported about its data.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Claim {
-    pub(super) ensemble: Option<EnsembleId>,
-    pub(super) candidate: Option<Vote>,
-    pub(super) at: Time,
+struct Claim {
+    ensemble: Option<EnsembleId>,
+    candidate: Option<Vote>,
+    at: Time,
 }
 
 /// The kinds of data that a server can have, from worst to best.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(super) enum Standing {
+enum Standing {
     /// No data.
     Empty,
     /// Restored data, from which no ensemble was founded as far as the server knows.
@@ -114,14 +101,14 @@ pub(super) enum Standing {
 }
 
 impl Standing {
-    pub(super) fn of(ensemble: Option<EnsembleId>) -> Self {
+    fn of(ensemble: Option<EnsembleId>) -> Self {
         ensemble.map_or(Self::Empty, |id| if id.is_copy() { Self::Copy } else { Self::Member })
     }
 }
 
 /// Whether a server may found an ensemble.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Verdict {
+enum Verdict {
     /// Its ensemble exists, so there is nothing to found.
     Founded,
     /// It may found an ensemble from its own data, which is of this kind.
@@ -132,7 +119,7 @@ pub(super) enum Verdict {
 
 /// Decides whether a server may found an ensemble. `own` is the ensemble that it belongs to. `begun` is its stored id,
 /// which differs while a founding is not complete. `others` are the ensembles that the servers in its list have reported.
-pub(super) fn decide(
+fn decide(
     own: Option<EnsembleId>,
     begun: Option<EnsembleId>,
     others: impl Iterator<Item = EnsembleId>,
@@ -176,7 +163,7 @@ pub(crate) fn epoch_by_clock(now: WallTime) -> Epoch {
 impl Claim {
     /// Returns whether a server with this verdict must neither vote for the claim's server nor follow it. A server without
     /// data that has an epoch is exempt: it took part in a founding, and may be needed to complete it.
-    pub(super) fn is_outranked(&self, verdict: Verdict) -> bool {
+    fn is_outranked(&self, verdict: Verdict) -> bool {
         let has_begun =
             self.ensemble.is_none() && self.candidate.is_some_and(|vote| vote.epoch > Epoch::ZERO);
         matches!(verdict, Verdict::Defer(best) if Standing::of(self.ensemble) < best) && !has_begun

@@ -5,15 +5,15 @@
 //!
 //! | file | contents |
 //! |---|---|
-//! | `protocol` | the rules that join the election and ZAB; a `Peer` runs on them too |
-//! | `founding`, `claims` | whether a server may found an ensemble |
+//! | `protocol` | wires the election, ZAB, `founding` and `health` together; a `Peer` runs on it too |
+//! | `founding` | whether a server may found an ensemble |
 //! | `health` | what happens if a server or a link half works |
+//! | `view` | what `founding` and `health` may know about their server |
 //! | `persist_queue` | batches the writes to the log |
 //! | `acknowledged` | the record by which a leader recognises an older disk image |
 //! | `loading`, `running`, `snapshots` | a `Consensus` while it reads its storage, and afterwards |
 
 mod acknowledged;
-mod claims;
 mod config;
 mod founding;
 mod health;
@@ -28,6 +28,7 @@ mod snapshots;
 mod storage_task;
 #[cfg(test)]
 mod tests;
+mod view;
 
 use std::collections::VecDeque;
 

@@ -1,8 +1,17 @@
-//! The rules that join the election and ZAB.
+//! Wires four state machines together: the election, ZAB, [`Founding`] and [`Health`]. None of them calls another.
+//!
+//! | file | contents |
+//! |---|---|
+//! | this one | the roles: gives ZAB the leader that was elected, and starts an election when ZAB steps down |
+//! | `bootstrap` | passes the claims of votes to `Founding`, and applies its decisions |
+//! | `advice` | passes reports and probes to `Health`, and follows its advice |
+//! | `replication` | the calls that the owner may make to ZAB |
 
+mod advice;
+mod bootstrap;
 mod replication;
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeSet, VecDeque};
 
 use crate::election::{
     Election, ElectionConfig, ElectionOutput, MissingVoters, Notification, ServerState, Vote,
@@ -13,10 +22,11 @@ use crate::types::{
 };
 use crate::zab::{Conflict, JoinRefusal, StepDownReason, Ticket, Zab, ZabConfig, ZabMessage, ZabRole};
 
-use super::Role;
 use super::founding::{Founding, FoundingPolicy};
 use super::health::Health;
 use super::persist_queue::PersistQueue;
+use super::view::{Phase, View};
+use super::{EnsembleProblem, Role};
 
 /// The election and ZAB of one server, without any state that the log describes. [`Consensus`](super::Consensus) and `Peer`
 /// each add their own state and snapshots.
@@ -25,25 +35,32 @@ use super::persist_queue::PersistQueue;
 /// [notices](Self::take_notice).
 #[derive(Debug)]
 pub(crate) struct Protocol {
-    pub(super) zab: Zab,
-    pub(super) server: ServerId,
-    pub(super) election: Election,
-    pub(super) founding: Founding,
-    pub(super) health: Health,
-    pub(super) role: Role,
-    pub(super) is_serving: bool,
-    /// When this server last lost or found its leader, or started.
-    pub(super) looking_since: Time,
+    election: Election,
+    zab: Zab,
+    founding: Founding,
+    health: Health,
+    own: OwnState,
     /// Whether to start an election as soon as no write or read of the log is in progress.
-    pub(super) wants_election: bool,
-    /// The servers that take part in elections or learn their results.
-    pub(super) members: BTreeSet<ServerId>,
-    pub(super) is_removed: bool,
+    wants_election: bool,
     /// The result of [`loss_to_report`] at the start.
     loss_at_start: Option<String>,
     highest_level: u16,
     writes: PersistQueue,
-    pub(super) notices: VecDeque<Notice>,
+    notices: VecDeque<Notice>,
+}
+
+/// The facts about this server that belong to none of the four parts.
+#[derive(Debug)]
+struct OwnState {
+    server: ServerId,
+    role: Role,
+    is_serving: bool,
+    has_served: bool,
+    /// When this server last lost or found its leader, or started.
+    looking_since: Time,
+    /// The servers that take part in elections or learn their results.
+    members: BTreeSet<ServerId>,
+    is_removed: bool,
 }
 
 /// The configuration of a [`Protocol`].
@@ -97,26 +114,13 @@ impl Protocol {
             recovered.disk_state = DiskState::MaybeLost("it was started without a vote".to_owned());
         }
         Self {
-            server: zab.server,
+            own: OwnState::new(zab.server),
             highest_level: zab.levels.highest,
-            founding: Founding {
-                listed: zab.members.clone(),
-                policy,
-                sync_timeout: zab.sync_timeout,
-                claims: BTreeMap::new(),
-                has_served: false,
-                next_probe: Time::ZERO,
-                least_epoch: Epoch::ZERO,
-            },
+            founding: Founding::new(&zab, policy),
             health: Health::new(&zab, election.grace(), gives_way),
             election: Election::new(election, rng.fork()),
             zab: Zab::new(zab, recovered, lineage, rng.fork()),
-            role: Role::Looking,
-            is_serving: false,
-            looking_since: Time::ZERO,
             wants_election: true,
-            members: BTreeSet::new(),
-            is_removed: false,
             loss_at_start,
             writes: PersistQueue::new(),
             notices: VecDeque::new(),
@@ -130,8 +134,8 @@ impl Protocol {
 
     /// Starts to look for a leader.
     pub(crate) fn start(&mut self, now: Time) {
-        self.looking_since = now;
-        self.health.schedule(now);
+        self.own.looking_since = now;
+        self.health.start(now);
         self.count_as_new_if_all_are();
         self.begin_election(now);
     }
@@ -140,7 +144,7 @@ impl Protocol {
     pub(crate) fn set_members(&mut self, members: BTreeSet<ServerId>, guests: &[ServerId]) {
         self.election.set_peers(members.iter().copied());
         self.zab.set_members(members.iter().chain(guests).copied().collect());
-        self.members = members;
+        self.own.members = members;
     }
 
     /// Sets the voters of a newer list that another server has sent. This server asks them for the leader.
@@ -148,14 +152,9 @@ impl Protocol {
         self.election.set_reported_voters(voters);
     }
 
-    /// Sets the lowest epoch for an ensemble that this server founds from a copy.
-    pub(crate) fn set_least_epoch(&mut self, epoch: Epoch) {
-        self.founding.least_epoch = epoch;
-    }
-
     /// Sets whether this server was removed from the ensemble. It then follows no successor of a leader.
     pub(crate) fn set_removed(&mut self, is_removed: bool) {
-        self.is_removed = is_removed;
+        self.own.is_removed = is_removed;
     }
 
     /// Handles the vote of a member whose history belongs to `ensemble`.
@@ -166,13 +165,16 @@ impl Protocol {
         ensemble: Option<EnsembleId>,
         notification: Notification,
     ) {
-        let is_heeded = self.record_claim(now, from, ensemble, &notification);
-        let foreign = self.own_claim().zip(ensemble).filter(|_| self.is_foreign(ensemble));
-        if let Some((own, other)) = foreign {
+        self.record_claim(now, from, ensemble, notification.candidate);
+        let mut is_ignored = self.founding.is_outranked(&self.view(), from);
+        if let Some((own, other)) = self.own_claim().zip(ensemble)
+            && own.is_foreign_to(other)
+        {
             self.election.forget(now, from);
             self.notices.push_back(Notice::OtherEnsemble { peer: from, own, other });
+            is_ignored = true;
         }
-        if foreign.is_some() || !is_heeded {
+        if is_ignored {
             if notification.wants_answer {
                 self.election.send_vote(from);
             }
@@ -194,12 +196,13 @@ impl Protocol {
     /// ensemble exists. Only an admitted one joins this leader.
     pub(crate) fn answer_for_outsider(&self, is_admitted: bool) -> (Option<EnsembleId>, Notification) {
         let (state, vote) = (self.election.state(), self.election.vote());
-        let history = self.zab.candidate().filter(|_| state == ServerState::Looking && vote.is_some());
+        let history =
+            if state == ServerState::Looking && vote.is_some() { self.zab.candidate() } else { None };
         let notification = Notification {
             state,
             round: self.election.round(),
             vote,
-            candidate: history.map(|(epoch, zxid)| Vote { epoch, zxid, sid: self.server }),
+            candidate: history.map(|(epoch, zxid)| Vote { epoch, zxid, sid: self.own.server }),
             // A server votes for, and joins, only a server that hears it.
             hears_you: is_admitted && state == ServerState::Leading,
             reaches_quorum: false,
@@ -229,12 +232,14 @@ impl Protocol {
     pub(crate) fn handle_timeout(&mut self, now: Time) {
         self.election.handle_timeout(now);
         self.zab.handle_timeout(now);
-        self.check_health(now);
+        if self.health.next_check().is_some_and(|due| due <= now) {
+            self.check_health(now);
+        }
     }
 
     pub(crate) fn poll_timeout(&self) -> Option<Time> {
         self.assert_consistent();
-        Time::earliest([self.election.poll_timeout(), self.zab.poll_timeout(), self.health.next_check])
+        Time::earliest([self.election.poll_timeout(), self.zab.poll_timeout(), self.health.next_check()])
     }
 
     pub(crate) fn take_notice(&mut self) -> Option<Notice> {
@@ -245,8 +250,14 @@ impl Protocol {
     /// Returns whether there was anything to do.
     #[inline]
     pub(crate) fn advance_election(&mut self, now: Now) -> bool {
-        self.election.poll_output().map(|output| self.handle_election_output(now, output)).is_some()
-            || self.send_reports(now)
+        if let Some(output) = self.election.poll_output() {
+            self.handle_election_output(now, output);
+        } else if self.health.has_news() {
+            self.send_reports(now);
+        } else {
+            return false;
+        }
+        true
     }
 
     fn handle_election_output(&mut self, now: Now, output: ElectionOutput) {
@@ -258,7 +269,7 @@ impl Protocol {
             }
             ElectionOutput::Decided { leader, round } => {
                 self.notices.push_back(Notice::Elected { leader, round });
-                if leader == self.server {
+                if leader == self.own.server {
                     self.lead(now);
                     self.set_role(now.time, Role::Leading, Some(leader), "elected");
                 } else {
@@ -281,19 +292,22 @@ impl Protocol {
 
     /// Handles `ZabOutput::Established` and `ZabOutput::Synced`.
     pub(crate) fn begin_serving(&mut self, now: Time, epoch: Epoch) {
-        (self.is_serving, self.founding.has_served, self.looking_since) = (true, true, now);
+        self.own.is_serving = true;
+        self.own.has_served = true;
+        self.own.looking_since = now;
         if let Some(leader) = self.zab.leader() {
             // All servers that follow this leader send the same vote, so that a server that joins later finds a quorum.
             self.election.set_quorum(self.zab.quorum().clone());
             self.election.update_vote(Vote { epoch, zxid: Zxid::new(epoch, 0), sid: leader });
         }
         self.update_role(now);
-        self.record_service(now);
+        self.health.record_service(&self.own.view(&self.zab), now);
+        self.update_patience(now);
     }
 
     /// Records that the server no longer serves. Returns whether it did.
     pub(crate) fn end_serving(&mut self) -> bool {
-        std::mem::take(&mut self.is_serving)
+        std::mem::take(&mut self.own.is_serving)
     }
 
     /// Returns why the server must stop after this `ZabOutput::SteppedDown`, if it must.
@@ -311,14 +325,15 @@ impl Protocol {
     /// Looks for the next leader, after a `ZabOutput::SteppedDown` that is not [fatal](Self::fatal). A successor that the
     /// previous leader has named needs no election, unless it is unknown or this server was removed.
     pub(crate) fn find_leader(&mut self, now: Time, reason: StepDownReason) {
-        self.record_end_of_role(now, reason);
+        self.health.record_end_of_role(&self.own.view(&self.zab), now, reason);
+        self.update_patience(now);
         let StepDownReason::HandedOver(leader) = reason else {
             // The next election starts once the disk is idle. That can take long if the disk hangs.
             self.election.stop();
             self.wants_election = true;
             return self.set_role(now, Role::Looking, None, &reason.to_string());
         };
-        if !self.members.contains(&leader) || self.is_removed {
+        if !self.own.members.contains(&leader) || self.own.is_removed {
             self.wants_election = true;
             return self.set_role(now, Role::Looking, None, "the leader has ended its leadership");
         }
@@ -330,7 +345,7 @@ impl Protocol {
     /// Ends the leadership of a server that has lost its vote in a change of the voters, or has found a clearly better voter. If it
     /// did, stop serving, and pass the result to [`find_leader`](Self::find_leader).
     pub(crate) fn hand_over_if_due(&mut self, now: Time) -> Option<StepDownReason> {
-        let has_vote = self.zab.quorum().weight(self.server) > 0;
+        let has_vote = self.zab.quorum().weight(self.own.server) > 0;
         // An observer that founds an ensemble completes that first.
         let is_founding = self.zab.membership().previous.is_some();
         let successor = match has_vote {
@@ -347,8 +362,9 @@ impl Protocol {
             self.zab.step_down(now);
         }
         self.election.stop();
-        (self.wants_election, self.health.next_check) = (false, None);
-        if self.role != Role::Looking {
+        self.wants_election = false;
+        self.health.stop();
+        if self.own.role != Role::Looking {
             self.set_role(now, Role::Looking, None, "the server is stopping");
         }
     }
@@ -362,18 +378,24 @@ impl Protocol {
         if !self.wants_election || !self.zab.is_settled() || self.zab.is_reading_log() {
             return false;
         }
-        self.wants_election = false;
-        self.election.set_quorum(self.zab.quorum().clone());
-        self.election.restrain(self.restraint());
-        let pause = self.pause(now);
-        self.election.start_after(now, self.candidate(), pause);
+        self.start_election(now);
         true
+    }
+
+    #[cold]
+    fn start_election(&mut self, now: Time) {
+        let view = self.own.view(&self.zab);
+        self.wants_election = false;
+        self.election.set_quorum(view.quorum.clone());
+        self.election.restrain(self.founding.restraint(&view));
+        let pause = self.health.pause(&view, now, |voter| self.election.is_gone(voter));
+        self.election.start_after(now, self.founding.candidate(&view), pause);
     }
 
     /// Updates the role of a learner that has gained or lost its vote.
     pub(crate) fn update_role(&mut self, now: Time) {
         let role = self.learner_role();
-        if matches!(self.role, Role::Following | Role::Observing) && self.role != role {
+        if matches!(self.own.role, Role::Following | Role::Observing) && self.own.role != role {
             self.set_role(now, role, self.zab.leader(), "it gained or lost its right to vote");
         }
     }
@@ -389,40 +411,52 @@ impl Protocol {
     }
 
     pub(crate) fn role(&self) -> Role {
-        self.role
+        self.own.role
     }
 
     pub(crate) fn is_serving(&self) -> bool {
-        self.is_serving
+        self.own.is_serving
     }
 
     pub(crate) fn is_member(&self, server: ServerId) -> bool {
-        self.members.contains(&server)
+        self.own.members.contains(&server)
     }
 
     /// Returns the leader, unless the server looks for one.
     pub(crate) fn leader(&self) -> Option<ServerId> {
-        self.zab.leader().filter(|_| self.role != Role::Looking)
+        if self.own.role == Role::Looking { None } else { self.zab.leader() }
     }
 
     /// Returns since when the server looks for a leader, if it does.
     pub(crate) fn looking_since(&self) -> Option<Time> {
-        (self.role == Role::Looking).then_some(self.looking_since)
+        (self.own.role == Role::Looking).then_some(self.own.looking_since)
     }
 
     pub(crate) fn missing_voters(&self) -> Option<MissingVoters> {
-        self.election.missing_voters().filter(|_| !self.is_serving)
+        if self.own.is_serving { None } else { self.election.missing_voters() }
     }
 
-    pub(super) fn send_notification(&mut self, to: ServerId, notification: Notification) {
+    /// Returns the conditions that an operator has to end.
+    pub(crate) fn problems(&self, now: Time) -> Vec<EnsembleProblem> {
+        let view = self.view();
+        let mut problems = Vec::from_iter(self.founding.problem(&view, now));
+        problems.extend(self.health.problems(&view, now));
+        problems
+    }
+
+    fn view(&self) -> View<'_> {
+        self.own.view(&self.zab)
+    }
+
+    fn send_notification(&mut self, to: ServerId, notification: Notification) {
         self.notices.push_back(Notice::Vote { to, ensemble: self.own_claim(), notification });
     }
 
     /// Checks what the flags imply, in builds with debug assertions.
     fn assert_consistent(&self) {
-        debug_assert!(!self.is_serving || self.founding.has_served);
-        debug_assert!(self.zab.role() != ZabRole::Leader || self.role == Role::Leading);
-        debug_assert!(!self.wants_to_give_way() || self.founding.has_served);
+        debug_assert!(!self.own.is_serving || self.own.has_served);
+        debug_assert!(self.zab.role() != ZabRole::Leader || self.own.role == Role::Leading);
+        debug_assert!(!self.wants_to_give_way() || self.own.has_served);
     }
 
     fn learner_role(&self) -> Role {
@@ -431,9 +465,48 @@ impl Protocol {
 
     fn set_role(&mut self, now: Time, role: Role, leader: Option<ServerId>, reason: &str) {
         if role == Role::Looking {
-            self.looking_since = now;
+            self.own.looking_since = now;
         }
-        self.role = role;
+        self.own.role = role;
         self.notices.push_back(Notice::RoleChanged { role, leader, reason: reason.to_owned() });
+    }
+}
+
+impl OwnState {
+    const fn new(server: ServerId) -> Self {
+        Self {
+            server,
+            role: Role::Looking,
+            is_serving: false,
+            has_served: false,
+            looking_since: Time::ZERO,
+            members: BTreeSet::new(),
+            is_removed: false,
+        }
+    }
+
+    /// Returns a view that borrows only this state and ZAB, so that the other parts can change meanwhile.
+    fn view<'a>(&'a self, zab: &'a Zab) -> View<'a> {
+        View {
+            server: self.server,
+            role: self.role,
+            is_serving: self.is_serving,
+            has_served: self.has_served,
+            looking_since: self.looking_since,
+            members: &self.members,
+            is_removed: self.is_removed,
+            phase: Phase::of(zab),
+            links: zab,
+            leader: zab.leader(),
+            quorum: zab.quorum(),
+            membership: zab.membership(),
+            ensemble: zab.ensemble(),
+            accepted_epoch: zab.accepted_epoch(),
+            current_epoch: zab.current_epoch(),
+            tip: zab.tip(),
+            committed: zab.committed(),
+            may_have_lost_data: zab.may_have_lost_data(),
+            is_busy: zab.is_busy(),
+        }
     }
 }

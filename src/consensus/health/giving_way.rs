@@ -6,11 +6,12 @@ use std::time::Duration;
 
 use crate::types::{ServerId, Time};
 
-use super::super::{EnsembleProblem, Protocol};
+use super::super::EnsembleProblem;
+use super::super::view::View;
+use super::Health;
 use super::contact::Contact;
 use super::link::Grade;
 use super::message::{DOUBTFUL, Links, State};
-use super::state::{Advantage, Findings};
 
 /// A follower is faster if the leader's round trip to a quorum takes this many times as long, and `MARGIN` longer still.
 const FACTOR: u32 = 4;
@@ -32,15 +33,56 @@ const FADING: u32 = 2;
 /// For how many reports a fault must last to be a problem.
 const REPORTS_OF_PROBLEM: u32 = 15;
 
-impl Protocol {
-    /// Compares the latest reports, once in each interval.
-    pub(super) fn compare_links(&mut self, now: Time) {
-        let before = std::mem::take(&mut self.health.findings);
-        if self.state() != State::Leading {
-            return;
+/// What a leader has found in the latest reports, and in how many in a row.
+#[derive(Debug, Default)]
+pub(super) struct Findings {
+    better: BTreeMap<(Advantage, ServerId), u32>,
+    broken_link: Option<((ServerId, ServerId), u32)>,
+    /// The follower to hand over to. One attempt follows each comparison.
+    successor: Option<ServerId>,
+}
+
+/// How a follower that reaches all the leader's members is better.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+enum Advantage {
+    Reach,
+    Speed,
+}
+
+impl Findings {
+    pub(super) const fn set_successor(&mut self, successor: Option<ServerId>) {
+        self.successor = successor;
+    }
+
+    pub(super) const fn take_successor(&mut self) -> Option<ServerId> {
+        self.successor.take()
+    }
+
+    pub(super) const fn has_successor(&self) -> bool {
+        self.successor.is_some()
+    }
+
+    /// Returns the findings that have lasted long enough to be problems.
+    pub(super) fn problems(&self, leader: ServerId) -> impl Iterator<Item = EnsembleProblem> {
+        let Self { better, broken_link, .. } = self;
+        let broken = broken_link.filter(|(_, count)| *count >= REPORTS_OF_PROBLEM);
+        let mut lasting =
+            better.iter().filter(|(_, count)| **count >= REPORTS_OF_PROBLEM).map(|(key, _)| *key);
+        let faster = lasting.find(|(advantage, _)| *advantage == Advantage::Speed);
+        let broken = broken.map(|((server, other), _)| EnsembleProblem::LinkBroken { server, other });
+        broken.into_iter().chain(faster.map(|(_, faster)| EnsembleProblem::SlowLeader { leader, faster }))
+    }
+}
+
+impl Health {
+    /// Compares the latest reports, once in each interval. Returns the findings that replace the last ones.
+    pub(super) fn compare_links(&self, view: &View<'_>, now: Time) -> Findings {
+        if State::of(view) != State::Leading {
+            return Findings::default();
         }
-        let mut own = self.links(now);
-        let unknown = self.members.iter().filter(|member| self.is_unknown(**member));
+        let before = &self.findings;
+        let mut own = self.links(view, now);
+        let unknown = view.members.iter().filter(|member| self.is_unknown(view, **member));
         own.extend(unknown.map(|member| (*member, Duration::ZERO)));
 
         // An advantage in speed only fades, because links that flap also lose reports.
@@ -51,7 +93,7 @@ impl Protocol {
         let mut better: BTreeMap<_, _> = fading.map(|(key, count)| (*key, count - FADING)).collect();
         let mut ripe = Vec::new();
         for (voter, contact, links) in self.followers(now) {
-            for advantage in self.advantages(now, &own, links) {
+            for advantage in self.advantages(view, now, &own, links) {
                 let count =
                     before.better.get(&(advantage, voter)).map_or(1, |count| REPORTS_OF_SPEED.min(count + 1));
                 better.insert((advantage, voter), count);
@@ -59,127 +101,104 @@ impl Protocol {
                 if count >= needed
                     && contact.report.may_lead
                     && contact.report.state == State::Following
-                    && self.health.gives_way
+                    && self.gives_way
                 {
-                    ripe.push((Reverse(links.len()), self.commit_delay(links), voter));
+                    ripe.push((Reverse(links.len()), commit_delay(view, links), voter));
                 }
             }
         }
-        let broken_link = self.find_broken_link(now, &own).map(|link| {
+        let broken_link = self.find_broken_link(view, now, &own).map(|link| {
             let earlier = before.broken_link.filter(|(earlier, _)| *earlier == link);
             (link, earlier.map_or(1, |(_, count)| count.saturating_add(1)))
         });
         let successor = ripe.into_iter().min().map(|(.., voter)| voter);
-        self.health.findings = Findings { better, broken_link, successor };
+        Findings { better, broken_link, successor }
     }
 
-    /// Lets a leader give way before the next comparison, for a fault that its links do not show. A follower must be fit to lead.
-    #[allow(dead_code, reason = "replicas are an optional feature")]
-    pub(crate) fn choose_successor(&mut self, now: Time) {
-        if self.state() != State::Leading || !self.health.gives_way {
-            return;
-        }
-        let fit = self.followers(now).filter(|(_, it, links)| {
-            it.report.may_lead
-                && it.report.state == State::Following
-                && self.zab.quorum().is_reached(|voter| links.contains_key(&voter))
+    /// Returns the follower with the best links, among those that are fit to lead.
+    pub(super) fn best_follower(&self, view: &View<'_>, now: Time) -> Option<ServerId> {
+        let fit = self.followers(now).filter(|(_, contact, links)| {
+            contact.report.may_lead
+                && contact.report.state == State::Following
+                && view.quorum.is_reached(|voter| links.contains_key(&voter))
         });
-        let best = fit.min_by_key(|(_, _, links)| (Reverse(links.len()), self.commit_delay(links)));
-        self.health.findings.successor = best.map(|(voter, ..)| voter);
+        let best = fit.min_by_key(|(_, _, links)| (Reverse(links.len()), commit_delay(view, links)));
+        best.map(|(voter, ..)| voter)
     }
 
-    pub(in crate::consensus) const fn wants_to_give_way(&self) -> bool {
-        self.health.findings.successor.is_some()
-    }
-
-    /// Hands the leadership over if the last comparison has found a better voter. Returns that voter.
-    pub(in crate::consensus) fn give_way(&mut self, now: Time) -> Option<ServerId> {
-        let successor = self.health.findings.successor.take()?;
-        self.zab.hand_over_to(now, |follower| (follower == successor).then_some(()))?;
-        self.health.failures.cool_down(now);
-        Some(successor)
-    }
-
-    /// Hands the leadership over, if possible to a follower that reaches a quorum without this server, and has not just failed to lead.
-    pub(in crate::consensus) fn hand_over(&mut self, now: Time) -> Option<ServerId> {
+    /// Returns the followers that a hand-over should avoid. They reach no quorum without this server, or have just failed to lead.
+    pub(in crate::consensus) fn unfit_successors(&self, view: &View<'_>, now: Time) -> Vec<ServerId> {
         let unfit = self
             .followers(now)
-            .filter(|(_, contact, links)| !contact.report.may_lead || !self.could_replace(links));
-        let unfit: Vec<_> = unfit.map(|(voter, ..)| voter).collect();
-        self.zab.hand_over_to(now, |voter| Some(!unfit.contains(&voter)))
-    }
-
-    pub(super) fn link_problems(&self) -> impl Iterator<Item = EnsembleProblem> {
-        let Findings { better, broken_link, .. } = &self.health.findings;
-        let broken = broken_link.filter(|(_, count)| *count >= REPORTS_OF_PROBLEM);
-        let mut lasting =
-            better.iter().filter(|(_, count)| **count >= REPORTS_OF_PROBLEM).map(|(key, _)| *key);
-        let faster = lasting.find(|(advantage, _)| *advantage == Advantage::Speed);
-        let broken = broken.map(|((server, other), _)| EnsembleProblem::LinkBroken { server, other });
-        broken
-            .into_iter()
-            .chain(faster.map(|(_, faster)| EnsembleProblem::SlowLeader { leader: self.server, faster }))
+            .filter(|(_, contact, links)| !contact.report.may_lead || !self.could_replace(view, links));
+        unfit.map(|(voter, ..)| voter).collect()
     }
 
     /// Returns the voters that have recently sent their links to this leader.
     fn followers(&self, now: Time) -> impl Iterator<Item = (ServerId, &Contact, &Links)> {
-        let heard = self.health.contacts.iter().filter(move |(_, contact)| contact.answers(now));
+        let heard = self.contacts.iter().filter(move |(_, contact)| contact.answers(now));
         heard.filter_map(|(server, contact)| Some((*server, contact, contact.report.links.as_ref()?)))
     }
 
     /// Returns whether a learner sends no reports, because it runs an earlier release.
-    fn is_unknown(&self, learner: ServerId) -> bool {
-        !self.health.contacts.contains_key(&learner) && self.zab.highest_level_of(learner).is_some()
+    fn is_unknown(&self, view: &View<'_>, learner: ServerId) -> bool {
+        !self.contacts.contains_key(&learner) && view.has_learner(learner)
     }
 
     /// Returns whether a voter with these links reaches a quorum without this server.
-    pub(super) fn could_replace(&self, links: &Links) -> bool {
-        self.zab.quorum().is_reached(|voter| {
-            voter != self.server && (links.contains_key(&voter) || self.is_unknown(voter))
+    pub(super) fn could_replace(&self, view: &View<'_>, links: &Links) -> bool {
+        view.quorum.is_reached(|voter| {
+            voter != view.server && (links.contains_key(&voter) || self.is_unknown(view, voter))
         })
     }
 
-    fn advantages(&self, now: Time, own: &Links, other: &Links) -> impl Iterator<Item = Advantage> {
+    fn advantages(
+        &self,
+        view: &View<'_>,
+        now: Time,
+        own: &Links,
+        other: &Links,
+    ) -> impl Iterator<Item = Advantage> {
         let is_far_slower = |one, other| {
-            self.commit_delay(one) > self.commit_delay(other).saturating_mul(FACTOR).saturating_add(MARGIN)
+            commit_delay(view, one) > commit_delay(view, other).saturating_mul(FACTOR).saturating_add(MARGIN)
         };
         let is_no_worse = own.keys().all(|member| other.contains_key(member)) && !is_far_slower(other, own);
         // A leader's load would move to its successor.
-        let is_busy =
-            self.zab.is_busy() || self.health.lateness.saturating_mul(WAITS) > self.commit_delay(own);
+        let is_busy = view.is_busy || self.lateness.saturating_mul(WAITS) > commit_delay(view, own);
         let is_faster = is_far_slower(own, other) && !is_busy;
         let is_clean = |member| other.get(member).is_some_and(|delay| *delay < DOUBTFUL);
-        let is_gain =
-            |member| !own.contains_key(member) && is_clean(member) && self.would_gain(now, *member, other);
+        let is_gain = |member| {
+            !own.contains_key(member) && is_clean(member) && self.would_gain(view, now, *member, other)
+        };
         let reaches_more = own.keys().all(is_clean) && other.keys().any(is_gain);
         let advantages = [(reaches_more, Advantage::Reach), (is_faster, Advantage::Speed)];
         advantages.into_iter().filter_map(move |(has, advantage)| (has && is_no_worse).then_some(advantage))
     }
 
     /// Returns whether a member with a bad link to this leader would be better off under a follower with these links.
-    fn would_gain(&self, now: Time, member: ServerId, links: &Links) -> bool {
-        let Some(contact) = self.health.contacts.get(&member) else { return true };
+    fn would_gain(&self, view: &View<'_>, now: Time, member: ServerId, links: &Links) -> bool {
+        let Some(contact) = self.contacts.get(&member) else { return true };
         // A lossy link may be bad luck. And the follower has sent only empty probes to a member that misses large entries.
         let is_cut_off = contact.grade(now) == Grade::Down && !contact.link.loses_large_frames();
         // TCP turns lost packets into delay. Such a link is far slower than the way through this leader used to be.
         let delay = |server| links.get(&server).copied().unwrap_or(DOUBTFUL);
-        let detour = delay(self.server).saturating_add(contact.distance);
+        let detour = delay(view.server).saturating_add(contact.distance);
         is_cut_off && delay(member) <= detour.saturating_mul(FACTOR).saturating_add(MARGIN)
     }
 
-    /// Returns how long a leader with these links waits for a quorum.
-    fn commit_delay(&self, links: &Links) -> Duration {
-        let delay = self.zab.quorum().largest_reached(|voter| links.get(&voter).copied().map(Reverse));
-        delay.map_or(Duration::MAX, |delay| delay.0)
-    }
-
     /// Returns a voter, and a member that it does not reach although another voter does.
-    fn find_broken_link(&self, now: Time, own: &Links) -> Option<(ServerId, ServerId)> {
+    fn find_broken_link(&self, view: &View<'_>, now: Time, own: &Links) -> Option<(ServerId, ServerId)> {
         let voters = || self.followers(now).map(|(voter, _, links)| (voter, links));
-        let reporting = own.keys().filter(|member| self.health.contacts.contains_key(member));
+        let reporting = own.keys().filter(|member| self.contacts.contains_key(member));
         let alive: BTreeSet<_> = voters().flat_map(|(_, links)| links.keys()).chain(reporting).collect();
-        voters().chain([(self.server, own)]).find_map(|(voter, links)| {
+        voters().chain([(view.server, own)]).find_map(|(voter, links)| {
             Some((voter, **alive.iter().find(|member| !links.contains_key(member))?))
         })
     }
+}
+
+/// Returns how long a leader with these links waits for a quorum.
+fn commit_delay(view: &View<'_>, links: &Links) -> Duration {
+    let delay = view.quorum.largest_reached(|voter| links.get(&voter).copied().map(Reverse));
+    delay.map_or(Duration::MAX, |delay| delay.0)
 }

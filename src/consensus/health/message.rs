@@ -28,7 +28,7 @@ pub(super) type Links = BTreeMap<ServerId, Duration>;
 
 /// A message about health. It may be lost, late or wrong. A receiver ignores a variant that it does not know.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(super) enum HealthMessage {
+pub(in crate::consensus) enum HealthMessage {
     Report(Report),
     /// Tries whether a frame of this size gets through the bulk lane.
     Probe {
@@ -41,8 +41,8 @@ pub(super) enum HealthMessage {
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(super) struct Report {
-    pub(super) ensemble: EnsembleId,
+pub(in crate::consensus) struct Report {
+    pub(in crate::consensus) ensemble: EnsembleId,
     pub(super) state: State,
     /// The epoch of the sender's history.
     pub(super) epoch: Epoch,
@@ -106,7 +106,7 @@ impl HealthMessage {
         Self::Probe { number, filling: vec![0; len].into() }
     }
 
-    pub(super) fn wrap(&self) -> Option<ZabMessage> {
+    pub(in crate::consensus) fn wrap(&self) -> Option<ZabMessage> {
         let payload = codec::encode(self).ok()?;
         let (sequence, body) = match self {
             Self::Probe { number, .. } => (u64::from(*number), Body::Reply { payloads: vec![payload] }),
@@ -116,7 +116,7 @@ impl HealthMessage {
         Some(ZabMessage { link: LINK, sequence, body })
     }
 
-    pub(super) fn inside(message: &ZabMessage) -> Option<Self> {
+    pub(in crate::consensus) fn inside(message: &ZabMessage) -> Option<Self> {
         let mut inside = match &message.body {
             Body::ReplyUrgent { payload } => codec::decode(payload).ok()?,
             Body::Reply { payloads } => codec::decode(payloads.first()?).ok()?,

@@ -1,17 +1,22 @@
 //! Keeps a server that half works from stopping a healthy majority. `docs/internals/health.md` has the rules.
 //!
-//! Each voter exchanges reports with each other member. They only decide who leads, who serves, and when. So a wrong or missing
-//! report can cost time, but never safety.
+//! Each voter exchanges reports with each other member. The reports decide who leads, who serves, and when. Their wall clocks also
+//! bound the times in transactions, and decide when TTL nodes are deleted. A wrong or missing report never endangers the order or the
+//! durability of transactions.
+//!
+//! [`Health`] is a pure state machine. It sees its server through a read-only [`View`], and returns [`Advice`]. Only this file
+//! changes it. The rules in the last five files of the table only read it.
 //!
 //! | file | contents |
 //! |---|---|
 //! | `message`, `contact` | the reports and probes; what they show about one member |
 //! | `link` | the measure of a link |
-//! | `state` | what a server keeps |
 //! | `failures` | this server's recent failures, and its cool-down |
+//! | `reports` | what this server reports; what a report shows about the leadership |
 //! | `sitting_out` | whether this server steps down, and sits out |
 //! | `giving_way` | whether another voter should lead |
 //! | `clocks` | the time of transactions |
+//! | `problems` | what an operator has to know |
 
 mod clocks;
 mod contact;
@@ -19,269 +24,304 @@ mod failures;
 mod giving_way;
 mod link;
 mod message;
+mod problems;
+mod reports;
 mod sitting_out;
-mod state;
 #[cfg(test)]
 pub(super) mod tests;
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::types::{Now, ServerId, Time};
-use crate::zab::{Patience, StepDownReason, ZabMessage};
+use crate::types::{Epoch, Now, SeededRng, ServerId, Time};
+use crate::zab::{Patience, StepDownReason, ZabConfig};
 
-use super::{EnsembleProblem, Notice, Protocol, Role};
-use contact::{Contact, smooth};
+use super::Role;
+use super::view::View;
+use clocks::ClockBounds;
+use contact::{Contact, Pace, smooth};
+use failures::Failures;
+use giving_way::Findings;
 use link::Grade;
-use message::{DOUBTFUL, HealthMessage, Links, Measure, Report, State};
-use state::Findings;
+use message::{Links, Report, State};
 
+pub(super) use message::HealthMessage;
 pub(crate) use message::is_about_health;
-pub(super) use state::Health;
 
-impl Protocol {
-    /// Returns whether messages pass to a member and back. A member of 0.1.3 sends no reports, so only ZAB shows that.
-    pub(crate) fn has_answers_of(&self, member: ServerId, now: Time) -> bool {
-        self.health.contacts.get(&member).is_some_and(|contact| contact.answers(now))
-            || self.zab.learners().any(|learner| learner.server == member && learner.synced)
-            || self.zab.leader() == Some(member) && self.zab.is_synced()
+/// What a server knows about its own health, and about that of the other members.
+#[derive(Debug)]
+pub(super) struct Health {
+    pace: Pace,
+    rng: SeededRng,
+    init_timeout: Duration,
+    /// How long the candidates of an election need to find each other, without the round trips.
+    election_time: Duration,
+    gives_way: bool,
+    /// When to send the next reports. `None` until the server has started, and after it has stopped.
+    next_check: Option<Time>,
+    /// How late the checks have run, smoothed. That shows how long this server's own steps take.
+    lateness: Duration,
+    /// Whether the others should hear of this server's new state at once.
+    has_news: bool,
+    contacts: BTreeMap<ServerId, Contact>,
+    failures: Failures,
+    findings: Findings,
+    clock_bounds: ClockBounds,
+}
+
+/// What should happen. Follow the advice of a call in order, and before the next call.
+#[derive(PartialEq, Eq, Debug)]
+pub(super) enum Advice {
+    Send {
+        to: ServerId,
+        message: HealthMessage,
+    },
+    /// This member leads. If an election is in progress, send the member a vote, so that it answers.
+    AskLeader(ServerId),
+    /// This member has a history of `epoch`, and does not lead. Stop following it, unless that news may be stale.
+    NotLeading {
+        server: ServerId,
+        epoch: Epoch,
+    },
+    /// End the leadership or the bid, because another voter can do better.
+    StepDown,
+}
+
+impl Health {
+    pub(super) fn new(zab: &ZabConfig, election_time: Duration, gives_way: bool) -> Self {
+        Self {
+            pace: Pace::new(zab.sync_timeout),
+            rng: SeededRng::seed_from_u64(zab.server.number()),
+            init_timeout: zab.init_timeout,
+            election_time,
+            gives_way,
+            next_check: None,
+            lateness: Duration::ZERO,
+            has_news: true,
+            contacts: BTreeMap::new(),
+            failures: Failures::default(),
+            findings: Findings::default(),
+            clock_bounds: ClockBounds::default(),
+        }
     }
 
-    /// Handles a message that [is about health](is_about_health).
-    pub(crate) fn handle_health(&mut self, now: Now, from: ServerId, message: &ZabMessage) {
-        if !self.is_member(from) || from == self.server {
-            return;
-        }
-        match (HealthMessage::inside(message), self.health.contacts.get_mut(&from)) {
-            (Some(HealthMessage::Report(report)), _) => self.handle_report(now, from, report),
-            (Some(HealthMessage::Probe { number: 0, filling }), _) => {
-                self.send_health(from, &HealthMessage::ProbeArrived(filling.len()));
+    pub(super) fn start(&mut self, now: Time) {
+        self.schedule(now);
+    }
+
+    /// Ends the checks and the reports.
+    pub(super) const fn stop(&mut self) {
+        self.next_check = None;
+    }
+
+    /// Handles a message of another member. Follow the [advice of a report](Report::advice) first, because that can change the view.
+    #[must_use]
+    pub(super) fn handle_message(
+        &mut self,
+        view: &View<'_>,
+        now: Now,
+        from: ServerId,
+        message: HealthMessage,
+    ) -> Vec<Advice> {
+        match (message, self.contacts.get_mut(&from)) {
+            (HealthMessage::Report(report), _) => return self.handle_report(view, now, from, report),
+            (HealthMessage::Probe { number: 0, filling }, _) => {
+                return vec![Advice::Send { to: from, message: HealthMessage::ProbeArrived(filling.len()) }];
             }
-            (Some(HealthMessage::Probe { number, .. }), Some(contact)) => {
+            (HealthMessage::Probe { number, .. }, Some(contact)) => {
                 contact.link.record_probe(now.time, number)
             }
-            (Some(HealthMessage::ProbeArrived(len)), Some(contact)) => contact.link.record_arrival(len),
-            _ => {}
+            (HealthMessage::ProbeArrived(len), Some(contact)) => contact.link.record_arrival(len),
+            (_, None) => {}
         }
+        Vec::new()
     }
 
-    /// Returns whether this server's writes do not reach its leader. It must not keep the sessions of its clients alive then.
-    pub(crate) fn loses_writes(&self) -> bool {
-        let leader = self.zab.leader().and_then(|leader| self.health.contacts.get(&leader));
-        leader.is_some_and(|leader| leader.link.loses_large_frames())
+    /// Does the work of an interval, and returns the probes to send. Call it once the [next check](Self::next_check) is due.
+    /// `undelivered` has the sizes of the frames that should have arrived, by the members to try them with.
+    #[must_use]
+    pub(super) fn check(
+        &mut self,
+        view: &View<'_>,
+        now: Time,
+        undelivered: &BTreeMap<ServerId, usize>,
+    ) -> Vec<Advice> {
+        let Some(due) = self.next_check else { return Vec::new() };
+        self.lateness = smooth(self.lateness, now.since(due).min(self.pace.timeout));
+        self.schedule(now);
+        self.has_news = true;
+        self.forget_outdated_contacts(view);
+        if view.is_serving {
+            self.failures.record_service(now, view.role == Role::Leading);
+        }
+        let probes = self.next_probes(view, now, undelivered);
+        self.findings = self.compare_links(view, now);
+        self.clock_bounds = self.bound_clock(view);
+        probes
     }
 
-    /// Returns the problem of the link to the leader, if it loses large frames in either direction.
-    pub(crate) fn leader_link_problem(&self, now: Time) -> Option<EnsembleProblem> {
-        let leader = self.zab.leader()?;
-        if self.loses_writes() {
-            return Some(EnsembleProblem::LargeFramesLost { from: self.server, to: leader });
-        }
-        let contact = self.health.contacts.get(&leader)?;
-        let misses_entries = contact.is_heard(now) && contact.report.loses_frames;
-        misses_entries.then_some(EnsembleProblem::LargeFramesLost { from: leader, to: self.server })
-    }
-
-    /// Returns the conditions that an operator has to end.
-    pub(crate) fn problems(&self, now: Time) -> Vec<EnsembleProblem> {
-        let (server, contacts) = (self.server, &self.health.contacts);
-        let mut problems = Vec::from_iter(self.founding_problem(now));
-        problems.extend(self.leader_link_problem(now).or_else(|| {
-            // A learner reports the frames that it misses. Its leader may be healthy.
-            if self.role == Role::Leading {
-                return None;
-            }
-            let (to, _) =
-                contacts.iter().find(|(_, other)| other.answers(now) && other.link.loses_large_frames())?;
-            Some(EnsembleProblem::LargeFramesLost { from: server, to: *to })
-        }));
-        let leads = |contact: &Contact| contact.report.state == State::Leading && contact.is_heard(now);
-        if let Some(cause) = self.health.failures.cause()
-            && (self.is_serving || contacts.values().any(leads))
-        {
-            problems.push(EnsembleProblem::CannotLead { server, cause });
-        }
-        problems.extend(self.link_problems());
-        problems
-    }
-
-    /// Does the work of an interval, if one has passed.
-    pub(super) fn check_health(&mut self, now: Time) {
-        let Some(due) = self.health.next_check.filter(|due| *due <= now) else { return };
-        self.health.lateness = smooth(self.health.lateness, now.since(due).min(self.health.pace.timeout));
-        self.health.schedule(now);
-        self.health.has_news = true;
-        let contacts = &mut self.health.contacts;
-        contacts.retain(|server, _| self.members.contains(server));
-        for learner in self.zab.learners() {
-            if contacts
-                .get(&learner.server)
-                .is_some_and(|contact| contact.has_fallen_mute(learner.last_heard))
-            {
-                contacts.remove(&learner.server);
-            }
-        }
-        if self.is_serving {
-            self.health.failures.record_service(now, self.role == Role::Leading);
-        }
-        self.zab.check_link();
-        self.send_probes(now);
-        self.compare_links(now);
-        self.adapt(now);
-    }
-
-    /// Sends the reports if they are due. Returns whether they were.
-    pub(super) fn send_reports(&mut self, now: Now) -> bool {
-        if !std::mem::take(&mut self.health.has_news) {
-            return false;
-        }
-        let quorum = self.zab.quorum();
+    /// Returns the reports to send. Call it when this server [has news](Self::has_news).
+    #[must_use]
+    pub(super) fn take_reports(&mut self, view: &View<'_>, now: Now) -> Vec<Advice> {
+        self.has_news = false;
         let matters =
-            |member: &ServerId| *member != self.server && (self.zab.is_voter() || quorum.is_voter(*member));
-        let members: Vec<_> = self.members.iter().copied().filter(matters).collect();
-        members.into_iter().for_each(|member| self.send_report(now, member));
-        true
+            |member: &ServerId| *member != view.server && (view.is_voter() || view.quorum.is_voter(*member));
+        let receivers = view.members.iter().copied().filter(matters);
+        receivers.filter_map(|member| self.report_to(view, now, member)).collect()
     }
 
-    pub(super) fn record_service(&mut self, now: Time) {
-        self.health.failures.record_service(now, self.role == Role::Leading);
-        self.health.has_news |= self.role == Role::Leading || self.health.contacts.is_empty();
-        self.adapt(now);
+    /// Records that the server has begun to serve.
+    pub(super) fn record_service(&mut self, view: &View<'_>, now: Time) {
+        let is_leader = view.role == Role::Leading;
+        self.failures.record_service(now, is_leader);
+        self.has_news |= is_leader || self.contacts.is_empty();
+        self.clock_bounds = self.bound_clock(view);
     }
 
-    pub(super) fn record_end_of_role(&mut self, now: Time, reason: StepDownReason) {
-        let was_leader = self.role == Role::Leading;
-        self.health.failures.record_end(now, was_leader, reason);
-        self.health.findings = Findings::default();
-        self.health.has_news |= was_leader;
-        self.adapt(now);
+    /// Records the end of the role that `view` still shows.
+    pub(super) fn record_end_of_role(&mut self, view: &View<'_>, now: Time, reason: StepDownReason) {
+        let was_leader = view.role == Role::Leading;
+        self.failures.record_end(now, was_leader, reason);
+        self.findings = Findings::default();
+        self.has_news |= was_leader;
+        self.clock_bounds = self.bound_clock(view);
     }
 
-    fn handle_report(&mut self, now: Now, from: ServerId, mut report: Report) {
-        if self.is_foreign(Some(report.ensemble)) {
-            return;
+    /// Lets a leader give way before the next comparison, for a fault that its links do not show. A follower must be fit to lead.
+    pub(super) fn choose_successor(&mut self, view: &View<'_>, now: Time) {
+        if State::of(view) == State::Leading && self.gives_way {
+            self.findings.set_successor(self.best_follower(view, now));
         }
-        match report.state {
-            State::Leading if self.election.is_looking() => self.election.send_vote(from),
-            // Observers get no votes, so only this shows them that their leader has restarted.
-            State::Looking => self.zab.handle_candidate(now.time, from, report.epoch),
-            State::Following if report.epoch > self.zab.accepted_epoch() && self.zab.is_synced() => {
-                self.zab.handle_candidate(now.time, from, report.epoch);
-            }
-            State::Joining | State::Following | State::Leading => {}
+    }
+
+    /// Returns the voter that this leader should give way to, once for each comparison.
+    pub(super) const fn take_successor(&mut self) -> Option<ServerId> {
+        self.findings.take_successor()
+    }
+
+    /// Records that this leader has handed over to its [successor](Self::take_successor).
+    pub(super) fn record_giving_way(&mut self, now: Time) {
+        self.failures.cool_down(now);
+    }
+
+    pub(super) const fn wants_to_give_way(&self) -> bool {
+        self.findings.has_successor()
+    }
+
+    pub(super) const fn next_check(&self) -> Option<Time> {
+        self.next_check
+    }
+
+    pub(super) const fn has_news(&self) -> bool {
+        self.has_news
+    }
+
+    /// Returns what decides how long ZAB waits for an answer.
+    pub(super) fn patience(&self, view: &View<'_>, now: Time) -> Patience {
+        let is_measured = |voter| voter == view.server || self.contacts.contains_key(&voter);
+        let knows_round_trips = view.has_served && view.quorum.is_reached(is_measured);
+        Patience {
+            round_trip: self.longest_round_trip(view, now),
+            failures: knows_round_trips.then_some(self.failures.count()),
         }
-        report.links.iter_mut().for_each(|links| links.retain(|server, _| self.members.contains(server)));
-        let before = self.health.contacts.remove(&from);
+    }
+
+    /// Returns whether reports pass to a member and back.
+    pub(super) fn has_answers_of(&self, member: ServerId, now: Time) -> bool {
+        self.contacts.get(&member).is_some_and(|contact| contact.answers(now))
+    }
+
+    pub(super) fn loses_large_frames_to(&self, member: ServerId) -> bool {
+        self.contacts.get(&member).is_some_and(|contact| contact.link.loses_large_frames())
+    }
+
+    fn handle_report(
+        &mut self,
+        view: &View<'_>,
+        now: Now,
+        from: ServerId,
+        mut report: Report,
+    ) -> Vec<Advice> {
+        if let Some(links) = &mut report.links {
+            links.retain(|server, _| view.members.contains(server));
+        }
+        let before = self.contacts.remove(&from);
         // The other end hears at once that the link has begun or ceased to work.
         let news =
             |contact: &Contact| (contact.report.echo.is_some(), contact.link.grade(now.time) == Grade::Down);
         let known = before.as_ref().map(news);
-        let contact = Contact::new(before, now.time, self.health.pace, report);
+        let contact = Contact::new(before, now.time, self.pace, report);
         let has_news = known != Some(news(&contact));
-        self.health.contacts.insert(from, contact);
+        self.contacts.insert(from, contact);
+
+        let mut advice = Vec::new();
         if has_news {
-            self.send_report(now, from);
+            advice.extend(self.report_to(view, now, from));
         }
-        if self.role == Role::Leading && self.zab.quorum().is_voter(from) {
-            self.bound_clock();
-            self.step_down_if_outdone(now.time);
+        if view.role == Role::Leading && view.quorum.is_voter(from) {
+            self.clock_bounds = self.bound_clock(view);
+            if self.must_step_down(view, now.time) {
+                advice.push(Advice::StepDown);
+            }
+        }
+        advice
+    }
+
+    /// Schedules the next check. At a fixed interval, all reports could miss the outages of a link that flaps.
+    fn schedule(&mut self, now: Time) {
+        let percent = 67 + u32::try_from(self.rng.below(34)).unwrap_or(0);
+        self.next_check = Some(now + self.pace.interval * percent / 100);
+    }
+
+    /// Forgets the servers that are no longer members, and the learners that no longer send reports.
+    fn forget_outdated_contacts(&mut self, view: &View<'_>) {
+        self.contacts.retain(|server, _| view.members.contains(server));
+        for (learner, last_heard) in view.links.last_heard() {
+            if self.contacts.get(&learner).is_some_and(|contact| contact.has_fallen_mute(last_heard)) {
+                self.contacts.remove(&learner);
+            }
         }
     }
 
-    fn send_report(&mut self, now: Now, to: ServerId) {
-        // An earlier release warns about any message of a server that is no member.
-        let is_member = !self.is_removed && self.health.next_check.is_some();
-        let Some(ensemble) = self.zab.ensemble().filter(|_| is_member) else { return };
-        let Health { pace, contacts, failures, .. } = &self.health;
-        let contact = contacts.get(&to).filter(|contact| contact.is_heard(now.time));
-        let link = contacts.get(&to).map(|contact| &contact.link);
-        let report = Report {
-            ensemble,
-            state: self.state(),
-            epoch: self.zab.current_epoch(),
-            timeout: pace.timeout,
-            sent: now.time,
-            wall: now.wall,
-            echo: contact.map(|contact| (contact.report.sent, now.time.since(contact.arrived))),
-            loses_frames: contact.is_some_and(|contact| contact.link.loses_large_frames()),
-            may_lead: self.zab.quorum().weight(self.server) > 0 && !failures.is_cooling_down(now.time),
-            links: (self.role == Role::Following && self.zab.leader() == Some(to))
-                .then(|| self.reported_links(now.time)),
-            measure: Some(Measure {
-                received: link.map_or(0, |link| link.received()),
-                link: link.map_or(Grade::Clean, |link| link.grade(now.time)),
-                quorum: self.quorum_without(now.time, to),
-            }),
-        };
-        self.send_health(to, &HealthMessage::Report(report));
-    }
-
-    fn send_probes(&mut self, now: Time) {
-        let undelivered = self.zab.take_undelivered();
+    fn next_probes(
+        &mut self,
+        view: &View<'_>,
+        now: Time,
+        undelivered: &BTreeMap<ServerId, usize>,
+    ) -> Vec<Advice> {
         let mut probes = Vec::new();
-        for (member, contact) in &mut self.health.contacts {
+        for (member, contact) in &mut self.contacts {
             if let Some(len) = undelivered.get(member) {
                 contact.link.suspect(*len);
             }
-            let is_synced = || self.zab.learners().any(|learner| learner.server == *member && learner.synced);
-            if contact.link.has_suspect() && is_synced() {
+            if contact.link.has_suspect() && view.links.has_synced(*member) {
                 // The frames themselves have arrived. Their size was only an estimate.
                 contact.link.record_arrival(usize::MAX);
             }
             // A learner's backlog consists of the overdue requests, which have had their time.
-            let is_overdue = contact.link.has_suspect() && self.role != Role::Leading;
-            let backlog = if is_overdue { 0 } else { self.zab.backlog(*member) };
-            probes.extend(contact.next_probe(now, backlog).map(|probe| (*member, probe)));
+            let is_overdue = contact.link.has_suspect() && view.role != Role::Leading;
+            let backlog = if is_overdue { 0 } else { view.links.bytes_in_flight(*member) };
+            if let Some(probe) = contact.next_probe(now, backlog) {
+                probes.push(Advice::Send { to: *member, message: HealthMessage::probe(probe) });
+            }
         }
-        for (member, probe) in probes {
-            self.send_health(member, &HealthMessage::probe(probe));
-        }
-    }
-
-    fn send_health(&mut self, to: ServerId, message: &HealthMessage) {
-        self.notices.extend(message.wrap().map(|message| Notice::Health { to, message }));
-    }
-
-    /// Updates what depends on the reports and on the failures.
-    fn adapt(&mut self, now: Time) {
-        let is_measured = |voter| voter == self.server || self.health.contacts.contains_key(&voter);
-        let failures = (self.founding.has_served && self.zab.quorum().is_reached(is_measured))
-            .then(|| self.health.failures.count());
-        self.zab.set_patience(Patience { round_trip: self.longest_round_trip(now), failures });
-        self.bound_clock();
+        probes
     }
 
     /// Returns the longest round trip to the voters that answer, or the longest last one if none does.
-    fn longest_round_trip(&self, now: Time) -> Duration {
-        let voters = self.zab.quorum().voters().filter_map(|voter| self.health.contacts.get(&voter));
+    fn longest_round_trip(&self, view: &View<'_>, now: Time) -> Duration {
+        let voters = view.quorum.voters().filter_map(|voter| self.contacts.get(&voter));
         let (_, longest) =
             voters.map(|voter| (voter.answers(now), voter.round_trip)).max().unwrap_or_default();
-        longest.min(self.health.pace.timeout)
+        longest.min(self.pace.timeout)
     }
 
     /// Returns the members whose links are not bad, and this server itself.
-    fn links(&self, now: Time) -> Links {
-        let reached = self.health.contacts.iter().filter(|(_, contact)| !contact.grade(now).is_bad());
+    fn links(&self, view: &View<'_>, now: Time) -> Links {
+        let reached = self.contacts.iter().filter(|(_, contact)| !contact.grade(now).is_bad());
         reached
             .map(|(server, contact)| (*server, contact.delay))
-            .chain([(self.server, Duration::ZERO)])
+            .chain([(view.server, Duration::ZERO)])
             .collect()
-    }
-
-    /// Returns the [links](Self::links), with a mark on those that are not clean.
-    fn reported_links(&self, now: Time) -> Links {
-        let mut links = self.links(now);
-        let doubtful =
-            self.health.contacts.iter().filter(|(_, contact)| contact.grade(now) == Grade::Doubtful);
-        links.extend(doubtful.map(|(member, _)| (*member, DOUBTFUL)));
-        links
-    }
-
-    fn state(&self) -> State {
-        match self.role {
-            Role::Looking => State::Looking,
-            _ if !self.is_serving => State::Joining,
-            Role::Leading => State::Leading,
-            Role::Following | Role::Observing => State::Following,
-        }
     }
 }

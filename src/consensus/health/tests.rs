@@ -1,8 +1,10 @@
 use super::failures::Failures;
 use super::link::Probe;
+use super::message::Measure;
 use super::*;
 use crate::codec::format_list::FormatList;
 use crate::types::{EnsembleId, Epoch, SeededRng, WallTime};
+use crate::zab::ZabMessage;
 
 /// Returns a report whose fields are random, and often extreme.
 pub(in crate::consensus) fn wrong_report(rng: &mut SeededRng, ensemble: EnsembleId) -> ZabMessage {

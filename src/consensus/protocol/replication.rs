@@ -7,6 +7,7 @@ use bytes::Bytes;
 use crate::types::{Lineage, LogEntry, ServerId, SnapshotChunk, Time, VoterList, Zxid};
 use crate::zab::{Confirmation, ForwardError, ProposeError, ZabMessage, ZabOutput};
 
+use super::super::acknowledged;
 use super::Protocol;
 
 /// Messages and outputs.
@@ -128,5 +129,17 @@ impl Protocol {
 
     pub(crate) fn withhold_before_snapshot(&mut self) {
         self.zab.withhold_before_snapshot();
+    }
+
+    /// Restores a record of [`acknowledged`](Self::acknowledged), unless it is invalid or belongs to another ensemble.
+    pub(crate) fn restore_acknowledged(&mut self, record: &[u8]) {
+        if let Some(voters) = acknowledged::decode(record, self.zab.ensemble()) {
+            self.zab.restore_acknowledged(voters);
+        }
+    }
+
+    /// Returns the record of how far each voter has acknowledged, or `None` if there is none.
+    pub(crate) fn acknowledged(&self) -> Option<Bytes> {
+        acknowledged::encode(&self.zab)
     }
 }
