@@ -44,7 +44,7 @@ pub(crate) use acknowledged::lost_entry;
 pub(crate) use founding::{Founders, FoundingPolicy, claim_while_loading, epoch_by_clock, other_voters};
 pub(crate) use health::is_about_health;
 pub(crate) use io::Content;
-pub(crate) use protocol::{Fatal, Notice, Protocol, ProtocolConfig, loss_to_report};
+pub(crate) use protocol::{Fatal, Notice, Notices, Protocol, ProtocolConfig, loss_to_report};
 
 pub use config::ConsensusConfig;
 pub use io::{ConsensusError, ConsensusInput, ConsensusMessage, ConsensusOutput, ProposalError};

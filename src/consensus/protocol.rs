@@ -31,8 +31,8 @@ use super::{EnsembleProblem, Role};
 /// The election and ZAB of one server, without any state that the log describes. [`Consensus`](super::Consensus) and `Peer`
 /// each add their own state and snapshots.
 ///
-/// The owner polls the election and ZAB separately, so that it can limit the work of a step. After any other call, it takes the
-/// [notices](Self::take_notice).
+/// The owner polls the election and ZAB separately, so that it can limit the work of a step. A call that can leave notices
+/// takes the owner's [queue](Notices) for them.
 #[derive(Debug)]
 pub(crate) struct Protocol {
     election: Election,
@@ -46,7 +46,6 @@ pub(crate) struct Protocol {
     loss_at_start: Option<String>,
     highest_level: u16,
     writes: PersistQueue,
-    notices: VecDeque<Notice>,
 }
 
 /// The facts about this server that belong to none of the four parts.
@@ -82,6 +81,21 @@ pub(crate) enum Notice {
     Elected { leader: ServerId, round: u64 },
     RoleChanged { role: Role, leader: Option<ServerId>, reason: String },
     OtherEnsemble { peer: ServerId, own: EnsembleId, other: EnsembleId },
+}
+
+/// The notices that the owner of a [`Protocol`] has not handled yet, in order.
+#[derive(Debug, Default)]
+pub(crate) struct Notices(VecDeque<Notice>);
+
+impl Notices {
+    #[inline]
+    pub(crate) fn pop(&mut self) -> Option<Notice> {
+        self.0.pop_front()
+    }
+
+    fn push(&mut self, notice: Notice) {
+        self.0.push_back(notice);
+    }
 }
 
 /// Why another election cannot help a server that has stepped down.
@@ -123,7 +137,6 @@ impl Protocol {
             wants_election: true,
             loss_at_start,
             writes: PersistQueue::new(),
-            notices: VecDeque::new(),
         }
     }
 
@@ -164,6 +177,7 @@ impl Protocol {
         from: ServerId,
         ensemble: Option<EnsembleId>,
         notification: Notification,
+        notices: &mut Notices,
     ) {
         self.record_claim(now, from, ensemble, notification.candidate);
         let mut is_ignored = self.founding.is_outranked(&self.view(), from);
@@ -171,7 +185,7 @@ impl Protocol {
             && own.is_foreign_to(other)
         {
             self.election.forget(now, from);
-            self.notices.push_back(Notice::OtherEnsemble { peer: from, own, other });
+            notices.push(Notice::OtherEnsemble { peer: from, own, other });
             is_ignored = true;
         }
         if is_ignored {
@@ -229,11 +243,11 @@ impl Protocol {
         }
     }
 
-    pub(crate) fn handle_timeout(&mut self, now: Time) {
+    pub(crate) fn handle_timeout(&mut self, now: Time, notices: &mut Notices) {
         self.election.handle_timeout(now);
         self.zab.handle_timeout(now);
         if self.health.next_check().is_some_and(|due| due <= now) {
-            self.check_health(now);
+            self.check_health(now, notices);
         }
     }
 
@@ -242,39 +256,35 @@ impl Protocol {
         Time::earliest([self.election.poll_timeout(), self.zab.poll_timeout(), self.health.next_check()])
     }
 
-    pub(crate) fn take_notice(&mut self) -> Option<Notice> {
-        self.notices.pop_front()
-    }
-
     /// Carries out the next output of the election, or else sends the reports of health that are due. Both leave notices.
     /// Returns whether there was anything to do.
     #[inline]
-    pub(crate) fn advance_election(&mut self, now: Now) -> bool {
+    pub(crate) fn advance_election(&mut self, now: Now, notices: &mut Notices) -> bool {
         if let Some(output) = self.election.poll_output() {
-            self.handle_election_output(now, output);
+            self.handle_election_output(now, output, notices);
         } else if self.health.has_news() {
-            self.send_reports(now);
+            self.send_reports(now, notices);
         } else {
             return false;
         }
         true
     }
 
-    fn handle_election_output(&mut self, now: Now, output: ElectionOutput) {
+    fn handle_election_output(&mut self, now: Now, output: ElectionOutput, notices: &mut Notices) {
         match output {
-            ElectionOutput::Send { to, notification } => self.send_notification(to, notification),
-            ElectionOutput::Started { round } => self.notices.push_back(Notice::ElectionStarted { round }),
+            ElectionOutput::Send { to, notification } => self.send_notification(to, notification, notices),
+            ElectionOutput::Started { round } => notices.push(Notice::ElectionStarted { round }),
             ElectionOutput::VoteChanged { vote, proposed_by } => {
-                self.notices.push_back(Notice::VoteChanged { vote, proposed_by });
+                notices.push(Notice::VoteChanged { vote, proposed_by });
             }
             ElectionOutput::Decided { leader, round } => {
-                self.notices.push_back(Notice::Elected { leader, round });
+                notices.push(Notice::Elected { leader, round });
                 if leader == self.own.server {
                     self.lead(now);
-                    self.set_role(now.time, Role::Leading, Some(leader), "elected");
+                    self.set_role(now.time, Role::Leading, Some(leader), "elected", notices);
                 } else {
                     self.zab.follow(now.time, leader);
-                    self.set_role(now.time, self.learner_role(), Some(leader), "a leader was found");
+                    self.set_role(now.time, self.learner_role(), Some(leader), "a leader was found", notices);
                 }
             }
         }
@@ -291,7 +301,7 @@ impl Protocol {
     }
 
     /// Handles `ZabOutput::Established` and `ZabOutput::Synced`.
-    pub(crate) fn begin_serving(&mut self, now: Time, epoch: Epoch) {
+    pub(crate) fn begin_serving(&mut self, now: Time, epoch: Epoch, notices: &mut Notices) {
         self.own.is_serving = true;
         self.own.has_served = true;
         self.own.looking_since = now;
@@ -300,7 +310,7 @@ impl Protocol {
             self.election.set_quorum(self.zab.quorum().clone());
             self.election.update_vote(Vote { epoch, zxid: Zxid::new(epoch, 0), sid: leader });
         }
-        self.update_role(now);
+        self.update_role(now, notices);
         self.health.record_service(&self.own.view(&self.zab), now);
         self.update_patience(now);
     }
@@ -324,18 +334,18 @@ impl Protocol {
 
     /// Looks for the next leader, after a `ZabOutput::SteppedDown` that is not [fatal](Self::fatal). A successor that the
     /// previous leader has named needs no election, unless it is unknown or this server was removed.
-    pub(crate) fn find_leader(&mut self, now: Time, reason: StepDownReason) {
+    pub(crate) fn find_leader(&mut self, now: Time, reason: StepDownReason, notices: &mut Notices) {
         self.health.record_end_of_role(&self.own.view(&self.zab), now, reason);
         self.update_patience(now);
         let StepDownReason::HandedOver(leader) = reason else {
             // The next election starts once the disk is idle. That can take long if the disk hangs.
             self.election.stop();
             self.wants_election = true;
-            return self.set_role(now, Role::Looking, None, &reason.to_string());
+            return self.set_role(now, Role::Looking, None, &reason.to_string(), notices);
         };
         if !self.own.members.contains(&leader) || self.own.is_removed {
             self.wants_election = true;
-            return self.set_role(now, Role::Looking, None, "the leader has ended its leadership");
+            return self.set_role(now, Role::Looking, None, "the leader has ended its leadership", notices);
         }
         let epoch = self.zab.current_epoch();
         self.election.set_quorum(self.zab.quorum().clone());
@@ -357,7 +367,7 @@ impl Protocol {
     }
 
     /// Gives up the role permanently, because the host stops the server. A leader names a successor if it can.
-    pub(crate) fn stop(&mut self, now: Time) {
+    pub(crate) fn stop(&mut self, now: Time, notices: &mut Notices) {
         if self.hand_over(now).is_none() {
             self.zab.step_down(now);
         }
@@ -365,7 +375,7 @@ impl Protocol {
         self.wants_election = false;
         self.health.stop();
         if self.own.role != Role::Looking {
-            self.set_role(now, Role::Looking, None, "the server is stopping");
+            self.set_role(now, Role::Looking, None, "the server is stopping", notices);
         }
     }
 
@@ -393,10 +403,10 @@ impl Protocol {
     }
 
     /// Updates the role of a learner that has gained or lost its vote.
-    pub(crate) fn update_role(&mut self, now: Time) {
+    pub(crate) fn update_role(&mut self, now: Time, notices: &mut Notices) {
         let role = self.learner_role();
         if matches!(self.own.role, Role::Following | Role::Observing) && self.own.role != role {
-            self.set_role(now, role, self.zab.leader(), "it gained or lost its right to vote");
+            self.set_role(now, role, self.zab.leader(), "it gained or lost its right to vote", notices);
         }
     }
 
@@ -448,8 +458,8 @@ impl Protocol {
         self.own.view(&self.zab)
     }
 
-    fn send_notification(&mut self, to: ServerId, notification: Notification) {
-        self.notices.push_back(Notice::Vote { to, ensemble: self.own_claim(), notification });
+    fn send_notification(&self, to: ServerId, notification: Notification, notices: &mut Notices) {
+        notices.push(Notice::Vote { to, ensemble: self.own_claim(), notification });
     }
 
     /// Checks what the flags imply, in builds with debug assertions.
@@ -463,12 +473,19 @@ impl Protocol {
         if self.zab.is_voter() { Role::Following } else { Role::Observing }
     }
 
-    fn set_role(&mut self, now: Time, role: Role, leader: Option<ServerId>, reason: &str) {
+    fn set_role(
+        &mut self,
+        now: Time,
+        role: Role,
+        leader: Option<ServerId>,
+        reason: &str,
+        notices: &mut Notices,
+    ) {
         if role == Role::Looking {
             self.own.looking_since = now;
         }
         self.own.role = role;
-        self.notices.push_back(Notice::RoleChanged { role, leader, reason: reason.to_owned() });
+        notices.push(Notice::RoleChanged { role, leader, reason: reason.to_owned() });
     }
 }
 

@@ -10,7 +10,7 @@ use crate::zab::{ForwardError, MAX_PAYLOAD_LEN, ZabOutput};
 
 use super::health::is_about_health;
 use super::io::Content;
-use super::protocol::{Fatal, Notice, Protocol};
+use super::protocol::{Fatal, Notice, Notices, Protocol};
 use super::snapshots::Snapshots;
 use super::{
     ConsensusConfig, ConsensusError, ConsensusInput, ConsensusMessage, ConsensusOutput, ProposalError, Role,
@@ -22,6 +22,7 @@ type Outputs = VecDeque<ConsensusOutput>;
 #[derive(Debug)]
 pub(super) struct Running {
     pub(super) protocol: Protocol,
+    notices: Notices,
     server: ServerId,
     now: Now,
     snapshots: Snapshots,
@@ -45,6 +46,7 @@ impl Running {
         protocol.start(now.time);
         Self {
             protocol,
+            notices: Notices::default(),
             server: config.server,
             now,
             snapshots: Snapshots::new(config.snapshot_every, replayed),
@@ -81,7 +83,7 @@ impl Running {
                 }
             }
             ConsensusInput::Stop => {
-                protocol.stop(now);
+                protocol.stop(now, &mut self.notices);
                 self.stop_serving(outputs);
             }
         }
@@ -97,10 +99,10 @@ impl Running {
             }
             _ if !protocol.is_member(from) => {}
             Content::Vote { ensemble, notification } => {
-                protocol.handle_vote(now, from, ensemble, notification)
+                protocol.handle_vote(now, from, ensemble, notification, &mut self.notices)
             }
             Content::Zab(message) if is_about_health(&message) => {
-                protocol.handle_health(self.now, from, &message)
+                protocol.handle_health(self.now, from, &message, &mut self.notices)
             }
             Content::Zab(message) => protocol.handle_zab_message(now, from, message),
         }
@@ -108,8 +110,8 @@ impl Running {
 
     pub(super) fn handle_timeout(&mut self, now: Now) {
         self.now = now;
-        self.protocol.handle_timeout(now.time);
-        self.protocol.probe_absent_servers(now.time);
+        self.protocol.handle_timeout(now.time, &mut self.notices);
+        self.protocol.probe_absent_servers(now.time, &mut self.notices);
     }
 
     pub(super) fn poll_timeout(&self) -> Option<Time> {
@@ -136,9 +138,9 @@ impl Running {
         let now = self.now.time;
         while outputs.is_empty() {
             self.protocol.hold_requests(self.is_full());
-            if let Some(notice) = self.protocol.take_notice() {
+            if let Some(notice) = self.notices.pop() {
                 self.handle_notice(notice, outputs);
-            } else if self.protocol.advance_election(self.now) {
+            } else if self.protocol.advance_election(self.now, &mut self.notices) {
             } else if let Some(output) = self.protocol.poll_zab(true) {
                 self.handle_zab_output(output, outputs)?;
             } else if let Some((id, batch)) = self.protocol.next_batch() {
@@ -195,7 +197,7 @@ impl Running {
             ZabOutput::Forwarded { payload, .. } => self.append(payload),
             ZabOutput::Established { epoch } | ZabOutput::Synced { epoch } => {
                 self.snapshots.forget_transfer();
-                self.protocol.begin_serving(now, epoch);
+                self.protocol.begin_serving(now, epoch, &mut self.notices);
                 std::mem::take(&mut self.awaiting_epoch).into_iter().for_each(|payload| self.append(payload));
                 outputs.push_back(ConsensusOutput::Serving { epoch });
             }
@@ -206,7 +208,7 @@ impl Running {
                     Some(Fatal::Conflict(conflict)) => return Err(ConsensusError::Conflict(conflict)),
                     Some(Fatal::EpochsExhausted) => return Err(ConsensusError::EpochsExhausted),
                     Some(Fatal::FeatureLevel(level)) => return Err(ConsensusError::FeatureLevel(level)),
-                    None => self.protocol.find_leader(now, reason),
+                    None => self.protocol.find_leader(now, reason, &mut self.notices),
                 }
             }
             ZabOutput::Replied { .. }
@@ -220,13 +222,13 @@ impl Running {
     /// Adapts the role to a change of the voters. Returns whether this server has handed its leadership over.
     fn follow_voters(&mut self, outputs: &mut Outputs) -> bool {
         let (protocol, now) = (&mut self.protocol, self.now.time);
-        protocol.update_role(now);
+        protocol.update_role(now, &mut self.notices);
         let is_settled = protocol.zab().membership().previous.is_none() && self.proposed.is_empty();
         let Some(reason) = is_settled.then(|| protocol.hand_over_if_due(now)).flatten() else {
             return false;
         };
         self.stop_serving(outputs);
-        self.protocol.find_leader(now, reason);
+        self.protocol.find_leader(now, reason, &mut self.notices);
         true
     }
 

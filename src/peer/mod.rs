@@ -75,6 +75,7 @@ use lag::Lag;
 use leader::Leader;
 use leader_messages::DeferredReply;
 use member_changes::MemberChanges;
+use protocol::PendingNotices;
 use replica::{ApplyQueue, Replica};
 
 pub(crate) use clients::DirectReply;
@@ -117,6 +118,7 @@ pub use crate::deprecated::peer::*;
 #[derive(Debug)]
 pub struct Peer {
     core: Core,
+    notices: PendingNotices,
     halted: bool,
     /// When `tick` runs next, which it does twice per `Timing::tick`. `None` while this server does not serve clients.
     next_tick: Option<Time>,
@@ -185,6 +187,7 @@ impl Peer {
         let replay_to = recovered.prev_log_zxid();
         let mut core = Core::new(config, recovered, state, now);
         let mut peer = Self {
+            notices: PendingNotices::default(),
             halted: false,
             next_tick: None,
             lag: Lag::default(),
@@ -259,11 +262,7 @@ impl Peer {
                 }
             }
             Input::KeepAlive(client) => self.clients.keep_alive(client),
-            Input::Stop => {
-                self.core.protocol.stop(now.time);
-                self.stop_serving();
-                self.handle_notices();
-            }
+            Input::Stop => self.handle_stop(),
             Input::Disconnect(client) => self.clients.handle_disconnect(&mut self.core, client),
         }
     }
@@ -275,7 +274,7 @@ impl Peer {
         if self.halted {
             return;
         }
-        self.core.protocol.handle_timeout(now.time);
+        self.handle_protocol_timeout();
         self.core.try_addresses();
         let is_unverified = self.is_unverified();
         if let Some(leader) = &mut self.leader {

@@ -1,7 +1,7 @@
 //! Connects the election and ZAB with the rooms: passes on messages, and carries out the outputs.
 
 use crate::codec;
-use crate::consensus::{Fatal, Notice, is_about_health};
+use crate::consensus::{Fatal, Notice, Notices, Protocol, is_about_health};
 use crate::election::Vote;
 use crate::types::{Now, ServerId};
 use crate::zab::{StepDownReason, ZabEvent, ZabOutput};
@@ -11,13 +11,38 @@ use super::leader_messages::{LeaderRequest, UrgentReply};
 use super::member_changes::outsiders::screen_message;
 use super::{Halt, LearnerLag, Message, Output, Peer, PeerEvent, Role, UnsupportedLevel};
 
+/// The queue for the notices of the protocol. Other files get it only from [`Peer::call_protocol`], so they cannot leave a notice
+/// unhandled.
+#[derive(Debug, Default)]
+pub(super) struct PendingNotices(Notices);
+
 impl Peer {
+    /// Makes a call to the protocol, and handles the notices that it leaves.
+    pub(super) fn call_protocol(&mut self, call: impl FnOnce(&mut Protocol, Now, &mut Notices)) {
+        call(&mut self.core.protocol, self.core.now, &mut self.notices.0);
+        self.handle_notices();
+    }
+
+    /// Handles the deadlines of the protocol. Its only notices are probes. Reports are then due too, so the probes are sent in the
+    /// next poll at the latest.
+    #[inline]
+    pub(super) fn handle_protocol_timeout(&mut self) {
+        self.core.protocol.handle_timeout(self.core.now.time, &mut self.notices.0);
+    }
+
+    /// Gives up the role permanently. The clients are disconnected before the new role is reported.
+    pub(super) fn handle_stop(&mut self) {
+        self.core.protocol.stop(self.core.now.time, &mut self.notices.0);
+        self.stop_serving();
+        self.handle_notices();
+    }
+
     pub(super) fn handle_message(&mut self, from: ServerId, message: Message) {
         if let Message::Zab(message) = &message
             && is_about_health(message)
         {
-            self.core.protocol.handle_health(self.core.now, from, message);
-            return self.handle_notices();
+            return self
+                .call_protocol(|protocol, now, notices| protocol.handle_health(now, from, message, notices));
         }
         let changes = self.leader.as_mut().map(|leader| (&mut self.member_changes, leader));
         let is_passed_on = screen_message(&mut self.core, changes, from, &message);
@@ -25,7 +50,7 @@ impl Peer {
         match message {
             _ if !is_passed_on => {}
             Message::Election { ensemble, notification, .. } => {
-                protocol.handle_vote(now, from, ensemble, notification);
+                protocol.handle_vote(now, from, ensemble, notification, &mut self.notices.0);
             }
             Message::Members { version, members } => self.handle_members(version, members),
             Message::Zab(message) => {
@@ -49,7 +74,7 @@ impl Peer {
                 idle &= !self.member_changes.advance(leader, &mut self.core);
                 self.send_replies();
             }
-            while self.core.protocol.advance_election(self.core.now) {
+            while self.core.protocol.advance_election(self.core.now, &mut self.notices.0) {
                 idle = false;
                 self.handle_notices();
             }
@@ -98,15 +123,14 @@ impl Peer {
             return false;
         };
         self.stop_serving();
-        self.core.protocol.find_leader(now, reason);
-        self.handle_notices();
+        self.call_protocol(|protocol, now, notices| protocol.find_leader(now.time, reason, notices));
         true
     }
 
     /// Sends the votes of the election, and reports its events and changes of the role.
-    pub(super) fn handle_notices(&mut self) {
+    fn handle_notices(&mut self) {
         let core = &mut self.core;
-        while let Some(notice) = core.protocol.take_notice() {
+        while let Some(notice) = self.notices.0.pop() {
             match notice {
                 Notice::Vote { to, ensemble, notification } => core.send_vote(to, ensemble, notification),
                 Notice::Health { to, message } => {
@@ -213,8 +237,7 @@ impl Peer {
             self.core.event(PeerEvent::DiskHangs);
         }
         self.finish_serving();
-        self.core.protocol.find_leader(self.core.now.time, reason);
-        self.handle_notices();
+        self.call_protocol(|protocol, now, notices| protocol.find_leader(now.time, reason, notices));
     }
 
     /// Stops serving after the role has ended. Clients still get the answers to the committed writes that this step can

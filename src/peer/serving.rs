@@ -61,8 +61,7 @@ impl Peer {
         if !self.is_serving() {
             self.lag = Lag::new(&self.core);
         }
-        self.core.protocol.begin_serving(self.core.now.time, epoch);
-        self.handle_notices();
+        self.call_protocol(|protocol, now, notices| protocol.begin_serving(now.time, epoch, notices));
         self.next_tick = Some(self.core.now.time + self.core.config.timing.tick / 2);
         if self.serves_clients() {
             self.core.event(PeerEvent::Serving { epoch });
@@ -133,11 +132,9 @@ impl Peer {
             }
             self.member_changes.adopt_list(leader, &mut self.core);
         }
-        self.core.protocol.update_role(self.core.now.time);
-        self.handle_notices();
+        self.call_protocol(|protocol, now, notices| protocol.update_role(now.time, notices));
         self.core.forget_removed();
-        self.core.protocol.probe_absent_servers(self.core.now.time);
-        self.handle_notices();
+        self.call_protocol(|protocol, now, notices| protocol.probe_absent_servers(now.time, notices));
     }
 
     /// Disconnects all clients when this server has fallen far behind or cannot write, and accepts them again when that has ended.

@@ -6,11 +6,17 @@ use crate::zab::{StepDownReason, ZabMessage, ZabRole};
 use super::super::EnsembleProblem;
 use super::super::health::{Advice, HealthMessage};
 use super::super::view::ZabLinks;
-use super::{Notice, Protocol};
+use super::{Notice, Notices, Protocol};
 
 impl Protocol {
     /// Handles a message that [is about health](super::super::is_about_health).
-    pub(crate) fn handle_health(&mut self, now: Now, from: ServerId, message: &ZabMessage) {
+    pub(crate) fn handle_health(
+        &mut self,
+        now: Now,
+        from: ServerId,
+        message: &ZabMessage,
+        notices: &mut Notices,
+    ) {
         if !self.is_member(from) || from == self.own.server {
             return;
         }
@@ -20,10 +26,10 @@ impl Protocol {
                 return;
             }
             let advice = report.advice(&self.view(), from);
-            self.follow_advice(now.time, advice);
+            self.follow_advice(now.time, advice, notices);
         }
         let advice = self.health.handle_message(&self.own.view(&self.zab), now, from, message);
-        self.follow_advice(now.time, advice);
+        self.follow_advice(now.time, advice, notices);
     }
 
     /// Lets a leader give way, for a fault that its links do not show.
@@ -69,18 +75,18 @@ impl Protocol {
 
     /// Does the work of an interval.
     #[cold]
-    pub(super) fn check_health(&mut self, now: Time) {
+    pub(super) fn check_health(&mut self, now: Time, notices: &mut Notices) {
         self.zab.check_link();
         let undelivered = self.zab.take_undelivered();
         let probes = self.health.check(&self.own.view(&self.zab), now, &undelivered);
-        self.follow_advice(now, probes);
+        self.follow_advice(now, probes, notices);
         self.update_patience(now);
     }
 
     #[cold]
-    pub(super) fn send_reports(&mut self, now: Now) {
+    pub(super) fn send_reports(&mut self, now: Now, notices: &mut Notices) {
         let reports = self.health.take_reports(&self.own.view(&self.zab), now);
-        self.follow_advice(now.time, reports);
+        self.follow_advice(now.time, reports, notices);
     }
 
     pub(super) fn update_patience(&mut self, now: Time) {
@@ -104,12 +110,12 @@ impl Protocol {
         self.zab.hand_over_to(now, |voter| Some(!unfit.contains(&voter)))
     }
 
-    fn follow_advice(&mut self, now: Time, advice: impl IntoIterator<Item = Advice>) {
+    fn follow_advice(&mut self, now: Time, advice: impl IntoIterator<Item = Advice>, notices: &mut Notices) {
         for advice in advice {
             match advice {
                 Advice::Send { to, message } => {
                     if let Some(message) = message.wrap() {
-                        self.notices.push_back(Notice::Health { to, message });
+                        notices.push(Notice::Health { to, message });
                     }
                 }
                 Advice::AskLeader(leader) => {

@@ -5,7 +5,7 @@ use crate::types::{EnsembleId, Epoch, Now, ServerId, Time};
 
 use super::super::founding::{Bid, Revision};
 use super::super::{EnsembleProblem, Role};
-use super::Protocol;
+use super::{Notices, Protocol};
 
 impl Protocol {
     /// Sets the lowest epoch for an ensemble that this server bootstraps from a copy.
@@ -14,7 +14,7 @@ impl Protocol {
     }
 
     /// Lets a leader ask the servers of its list that have not joined. If one belongs to another ensemble, both then know.
-    pub(crate) fn probe_absent_servers(&mut self, now: Time) {
+    pub(crate) fn probe_absent_servers(&mut self, now: Time, notices: &mut Notices) {
         if self.next_probe().is_none_or(|due| now < due) {
             return;
         }
@@ -28,7 +28,7 @@ impl Protocol {
             wants_answer: true,
         };
         for server in self.founding.probe(&self.own.view(&self.zab), now) {
-            self.send_notification(server, probe);
+            self.send_notification(server, probe, notices);
         }
     }
 
