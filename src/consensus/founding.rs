@@ -19,6 +19,8 @@
 //! This file has the [verdict](decide). [`Founding`] is the state machine that collects the claims, and applies the verdict.
 
 mod claims;
+#[cfg(test)]
+mod tests;
 
 use crate::election::Vote;
 use crate::quorum::Quorum;
@@ -167,22 +169,5 @@ impl Claim {
         let has_begun =
             self.ensemble.is_none() && self.candidate.is_some_and(|vote| vote.epoch > Epoch::ZERO);
         matches!(verdict, Verdict::Defer(best) if Standing::of(self.ensemble) < best) && !has_begun
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn day(number: i64) -> WallTime {
-        WallTime::from_millis((YEAR_2026 + number * 24 * 60 * 60) * 1_000)
-    }
-
-    #[test]
-    fn later_founding_has_a_later_epoch_and_a_wrong_clock_has_none() {
-        assert!(epoch_by_clock(day(401)) > epoch_by_clock(day(400)));
-        for wrong in [day(-1), day(100 * 365)] {
-            assert_eq!(epoch_by_clock(wrong), Epoch::ZERO);
-        }
     }
 }

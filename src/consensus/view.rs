@@ -1,5 +1,8 @@
 //! What the rules for [health](super::health) and for [bootstrapping](super::founding) may know about their server.
 
+#[cfg(test)]
+pub(super) mod tests;
+
 use std::collections::BTreeSet;
 
 use crate::quorum::Quorum;

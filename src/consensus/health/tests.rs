@@ -1,3 +1,5 @@
+mod rules;
+
 use super::failures::Failures;
 use super::link::Probe;
 use super::message::Measure;
