@@ -2,6 +2,7 @@
 
 mod hung_host;
 mod own_thread;
+mod pairs;
 #[cfg(target_os = "linux")]
 mod session_files;
 mod shared_session;
