@@ -1,5 +1,6 @@
 mod acknowledged;
 mod backups;
+mod calls;
 mod disk;
 mod held;
 mod inbounds;
@@ -7,8 +8,10 @@ mod machines;
 mod network;
 mod problems;
 mod requests;
+mod shutdown;
 mod status;
 mod wakes;
+mod watchdog;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::future::Future;
@@ -19,39 +22,39 @@ use std::task::{Context, Poll};
 use bytes::Bytes;
 use futures::StreamExt as _;
 use futures::channel::{mpsc, oneshot};
-use futures::future::BoxFuture;
-use futures::stream::{self, BoxStream, FuturesUnordered};
+use futures::stream::{self, BoxStream};
 use parking_lot::Mutex;
-use sync_wrapper::{SyncFuture, SyncWrapper};
+use sync_wrapper::SyncWrapper;
 
 use acknowledged::SavedRecord;
 use backups::Backups;
+use calls::{CallResult, Calls, Completion};
 use disk::DiskSpace;
 use held::HeldRequests;
 use inbounds::Inbounds;
 use machines::MachineLog;
 use problems::ProblemLog;
+use shutdown::{Shutdown, Step};
 use status::Outage;
 use wakes::DelayedWakes;
 
 use super::alarm::Alarm;
 use super::events::{self, EventSink};
 use super::frames::FrameEncoder;
-use super::storage_calls::StorageCalls;
 use super::{
     Clock, Delivery, Monitor, NodeError, Outbound, ServerEnd, Shared, StatePart, StateReader, StoredState,
 };
 
-use crate::consensus::{StorageDone, StorageTask};
+use crate::consensus::StorageTask;
 use crate::load::limits::{MAX_INPUTS, TIME_SLICE};
-use crate::machine::{MachineStatus, MachineTaskDone};
+use crate::machine::MachineStatus;
 use crate::peer::{
     Detail, EnsembleProblem, Input, Inspection, ListCursor, NotServing, Output, Peer, SessionRequest, Status,
 };
 use crate::storage::{self, Storage, StorageError};
 use crate::transport::Transport;
 use crate::tree::MemoryFault;
-use crate::types::{ClientId, Now, ServerId, Time};
+use crate::types::{ClientId, Now, ServerId, Time, WriteBatch};
 
 /// How many turns the driver runs in one poll before it yields to the executor.
 const TURNS_PER_POLL: usize = 16;
@@ -119,11 +122,7 @@ pub(super) struct Driver {
     held: HeldRequests,
     /// When the driver last passed `Input::KeepAlive` to the peer on behalf of the clients in `held`.
     held_reported_at: Time,
-    /// The storage calls in progress.
-    io: FuturesUnordered<SyncFuture<BoxFuture<'static, EndedCall>>>,
-    /// Storage calls that ended during `carry_out`. The next turn processes their results.
-    completed: VecDeque<EndedCall>,
-    calls: StorageCalls,
+    calls: Calls,
     backups: Backups,
     acknowledged: SavedRecord,
     space: DiskSpace,
@@ -136,15 +135,9 @@ pub(super) struct Driver {
     lists: VecDeque<(Inspection, ListCursor, oneshot::Sender<Inspection>)>,
     /// Whether the last turn left requests waiting because its time slice was over.
     slice_over: bool,
-    stopping: bool,
+    shutdown: Shutdown,
     /// The peer's total work at the last report to the monitor.
     work_done: u64,
-    /// Whether the final batch, which records the commit position, was passed to the storage.
-    wrote_final_batch: bool,
-    /// Whether the storage was asked to close.
-    closing: bool,
-    /// Whether the storage is closed, and only the transport may still have work.
-    closed: bool,
     problems: ProblemLog,
     machine_log: MachineLog,
     outage: Option<Outage>,
@@ -155,19 +148,9 @@ pub(super) struct Driver {
     status_waiters: Vec<StatusWaiter>,
 }
 
-/// The id and the result of a storage call that has ended.
-type EndedCall = (u64, Result<Completion, StorageError>);
-
 /// The result of one read for a backup: the reader, handed back for the next read, and the part that was read (`None`
 /// at the end).
 pub(super) type StateRead = (StateReader, Result<Option<StatePart>, StorageError>);
-
-/// The result of a successful storage call, or of a task of the machines.
-enum Completion {
-    Task(StorageDone),
-    Machines(MachineTaskDone),
-    Done,
-}
 
 impl Driver {
     pub(super) fn new(
@@ -189,7 +172,7 @@ impl Driver {
         });
         Self {
             server: shared.config.peer.server,
-            calls: StorageCalls::new(shared.config.storage_timeout),
+            calls: Calls::new(shared.config.storage_timeout),
             backups: Backups::default(),
             acknowledged: SavedRecord::default(),
             space: DiskSpace::default(),
@@ -207,8 +190,6 @@ impl Driver {
             wakes: DelayedWakes::default(),
             held: HeldRequests::default(),
             held_reported_at: Time::ZERO,
-            io: FuturesUnordered::new(),
-            completed: VecDeque::new(),
             alarm: SyncWrapper::default(),
             events: Vec::new(),
             monitor,
@@ -216,11 +197,8 @@ impl Driver {
             status_waiters: Vec::new(),
             lists: VecDeque::new(),
             slice_over: false,
-            stopping: false,
+            shutdown: Shutdown::default(),
             work_done: 0,
-            wrote_final_batch: false,
-            closing: false,
-            closed: false,
             problems: ProblemLog::default(),
             machine_log: MachineLog::default(),
             outage: None,
@@ -238,15 +216,9 @@ impl Driver {
     /// Starts a storage call.
     fn call_storage<F>(&mut self, now: Now, operation: &'static str, call: impl FnOnce(Arc<dyn Storage>) -> F)
     where
-        F: Future<Output = Result<Completion, StorageError>> + Send + 'static,
+        F: Future<Output = CallResult> + Send + 'static,
     {
-        let number = self.calls.begin(now.time, operation);
-        let call = call(Arc::clone(&self.storage));
-        self.start_io(async move { (number, call.await) });
-    }
-
-    fn start_io(&mut self, call: impl Future<Output = EndedCall> + Send + 'static) {
-        self.io.push(SyncFuture::new(Box::pin(call)));
+        self.calls.start(now.time, operation, call(Arc::clone(&self.storage)));
     }
 
     fn perform(&mut self, now: Now, operation: &'static str, task: StorageTask) {
@@ -261,7 +233,7 @@ impl Driver {
         let mut any = self.process_completions(context, now)?;
         self.check_hung_calls(now)?;
         any |= self.save_acknowledged(now);
-        if self.stopping {
+        if self.shutdown.has_begun() {
             return Ok(any);
         }
         any |= self.check_disk_space(now);
@@ -280,16 +252,8 @@ impl Driver {
 
     fn process_completions(&mut self, context: &mut Context<'_>, now: Now) -> Result<bool, NodeError> {
         let mut any = false;
-        loop {
-            let (number, completion) = match self.completed.pop_front() {
-                Some(ended) => ended,
-                None => match self.io.poll_next_unpin(context) {
-                    Poll::Ready(Some(ended)) => ended,
-                    Poll::Ready(None) | Poll::Pending => return Ok(any),
-                },
-            };
-            self.calls.end(number);
-            let input = match completion? {
+        while let Some(result) = self.calls.poll_result(context) {
+            let input = match result? {
                 Completion::Task(done) => done.into(),
                 Completion::Machines(done) => {
                     self.peer.handle_machine_task(now, done);
@@ -302,6 +266,7 @@ impl Driver {
             self.feed(now, input);
             any = true;
         }
+        Ok(any)
     }
 
     fn process_commands(&mut self, context: &mut Context<'_>, now: Now) -> bool {
@@ -346,7 +311,7 @@ impl Driver {
                 Poll::Ready(Some(Command::FlipBit(fault))) => self.peer.flip_bit(&fault),
                 Poll::Ready(Some(Command::Shutdown) | None) => {
                     tracing::info!(server = %self.server, "the server is shutting down");
-                    self.stopping = true;
+                    self.shutdown.begin();
                     return true;
                 }
             }
@@ -377,14 +342,12 @@ impl Driver {
                 monitor.output(now, &output);
             }
             match output {
-                Output::Persist { .. } | Output::SaveSnapshot(_) if self.stopping => {}
+                Output::Persist { .. } | Output::SaveSnapshot(_) if self.shutdown.has_begun() => {}
                 Output::Persist { id, mut batch } => {
                     self.backups.restrict_purges(now.time, &mut batch);
                     self.perform(now, "writing the log", StorageTask::Write { id, batch });
                     // Polls the write now, so that the disk works while the next outputs are sent.
-                    if let Poll::Ready(Some(completion)) = self.io.poll_next_unpin(context) {
-                        self.completed.push_back(completion);
-                    }
+                    self.calls.poll_ahead(context);
                 }
                 Output::Send { to, lane, message } => self.send(to, lane, &message),
                 Output::ReadLog { after, limit } => {
@@ -443,42 +406,41 @@ impl Driver {
         }
     }
 
-    /// Continues the shutdown once no storage call is running: first writes the commit position, then stops the peer
-    /// and closes the storage. Returns whether the storage is closed.
-    fn close_storage(&mut self, now: Now) -> bool {
-        if self.save_acknowledged(now) || !self.io.is_empty() || !self.completed.is_empty() {
-            return false;
+    /// Returns the next step of the shutdown, if that has begun and all calls have ended. Saves the record of acknowledgements
+    /// first.
+    fn advance_shutdown(&mut self, now: Now) -> Option<Step> {
+        if !self.shutdown.has_begun() {
+            return None;
         }
-        if let Some(batch) = self.peer.final_batch().filter(|_| !self.wrote_final_batch) {
-            self.wrote_final_batch = true;
-            self.call_storage(now, "writing the commit position", |storage| async move {
-                if let Err(error) = storage.write(batch).await {
-                    // Harmless: the log has an earlier commit position, and the server learns the rest from the next
-                    // leader.
-                    tracing::warn!(%error, "the last commit position could not be written");
-                }
-                Ok(Completion::Done)
-            });
-            return false;
-        }
-        if !self.closing {
-            self.closing = true;
-            // All writes have ended and were answered. The peer notifies the other servers while the files are being closed.
-            self.feed(now, Input::Stop);
-            self.call_storage(now, "closing the files", |storage| async move {
-                storage.close().await;
-                Ok(Completion::Done)
-            });
-            return false;
-        }
-        true
+        self.save_acknowledged(now);
+        if self.calls.is_empty() { self.shutdown.advance(self.peer.final_batch()) } else { None }
+    }
+
+    fn write_final_batch(&mut self, now: Now, batch: WriteBatch) {
+        self.call_storage(now, "writing the commit position", |storage| async move {
+            if let Err(error) = storage.write(batch).await {
+                // Harmless: the log has an earlier commit position, and the server learns the rest from the next leader.
+                tracing::warn!(%error, "the last commit position could not be written");
+            }
+            Ok(Completion::Done)
+        });
+    }
+
+    /// Stops the peer, and closes the storage. The peer notifies the other servers while the files are being closed.
+    fn close(&mut self, now: Now) {
+        self.feed(now, Input::Stop);
+        self.call_storage(now, "closing the files", |storage| async move {
+            storage.close().await;
+            Ok(Completion::Done)
+        });
     }
 
     /// Sets the alarm to the next deadline of the peer, the storage calls, the held reads or the delayed wake-ups.
     /// Returns whether that deadline has already passed.
     fn set_alarm(&mut self, context: &mut Context<'_>) -> bool {
-        let peer = self.peer.poll_timeout().filter(|_| !self.stopping);
-        let read = self.held.next_read_at().filter(|_| !self.stopping);
+        let is_running = !self.shutdown.has_begun();
+        let peer = if is_running { self.peer.poll_timeout() } else { None };
+        let read = if is_running { self.held.next_read_at() } else { None };
         let deadline =
             [peer, self.calls.next_check(), read, self.wakes.next_check()].into_iter().flatten().min();
         self.alarm.get_mut().set(context, &*self.clock, deadline)
@@ -512,15 +474,15 @@ impl Future for Driver {
                 self.log_problems(now);
                 self.log_machines(now);
             }
-            let was_closing = (self.wrote_final_batch, self.closing);
-            if self.stopping && self.close_storage(now) {
-                if std::mem::replace(&mut self.closed, true) {
-                    return Poll::Ready(Ok(()));
+            if let Some(step) = self.advance_shutdown(now) {
+                any = true;
+                match step {
+                    Step::WriteFinalBatch(batch) => self.write_final_batch(now, batch),
+                    Step::Close => self.close(now),
+                    Step::Yield => break,
+                    Step::End => return Poll::Ready(Ok(())),
                 }
-                // The transport ends with the driver. Its tasks must first send the last frames, such as a leader's hand-over.
-                break;
             }
-            any |= was_closing != (self.wrote_final_batch, self.closing);
             // If anything happened, there is another turn: new storage calls must be polled before the task may sleep.
             if !any && !self.set_alarm(context) {
                 return Poll::Pending;

@@ -28,7 +28,6 @@ pub(crate) mod manual_clock;
 mod monitor;
 mod priority;
 mod recovery;
-mod storage_calls;
 mod stored_state;
 #[cfg(test)]
 mod tests;

@@ -20,7 +20,7 @@ pub(super) struct SavedRecord {
 impl Driver {
     /// Saves the record if it has changed, and either the interval is over or the server is stopping. Returns whether it did.
     pub(super) fn save_acknowledged(&mut self, now: Now) -> bool {
-        if now.time < self.acknowledged.next_save && !self.stopping {
+        if now.time < self.acknowledged.next_save && !self.shutdown.has_begun() {
             return false;
         }
         self.acknowledged.next_save = now.time + INTERVAL;

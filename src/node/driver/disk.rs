@@ -53,7 +53,8 @@ impl Driver {
             self.space.free_at = Some(now.time + FREE_SPACE_INTERVAL);
             let storage = Arc::clone(&self.storage);
             // This call has no time limit, because it may read a large snapshot first.
-            self.start_io(async move { (0, storage.free_space().await.map(|()| Completion::Done)) });
+            self.calls
+                .start_without_timeout(async move { storage.free_space().await.map(|()| Completion::Done) });
         }
         is_due || is_full != was_full
     }

@@ -29,11 +29,13 @@ impl Driver {
     /// Starts the tasks that the peer has. Returns whether there were any.
     pub(super) fn start_machine_tasks(&mut self, now: Now) -> bool {
         let mut any = false;
-        while let Some(task) = self.peer.poll_machine_task().filter(|_| !self.stopping) {
+        while let Some(task) = self.peer.poll_machine_task()
+            && !self.shutdown.has_begun()
+        {
             any = true;
             let is_simulated = self.shared.config.peer.machines.is_simulated;
             let pause = is_simulated.then(|| self.clock.sleep_until(now.time + SIMULATED_TASK));
-            self.start_io(async move {
+            self.calls.start_without_timeout(async move {
                 let done = match pause {
                     Some(pause) => {
                         pause.await;
@@ -41,7 +43,7 @@ impl Driver {
                     }
                     None => run_on_thread(task).await,
                 };
-                (0, Ok(done.map_or(Completion::Done, Completion::Machines)))
+                Ok(done.map_or(Completion::Done, Completion::Machines))
             });
         }
         any

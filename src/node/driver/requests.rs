@@ -101,7 +101,7 @@ impl Driver {
         events: u64,
         request: &Request,
     ) -> Option<DirectReply> {
-        if self.stopping || self.clients.get(&client)?.events() != events {
+        if self.shutdown.has_begun() || self.clients.get(&client)?.events() != events {
             return None;
         }
         let (reply, work, query) = self.peer.read_directly(client, request)?;

@@ -1,3 +1,5 @@
+//! Notices calls of the storage that are slow or hung.
+
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -11,9 +13,9 @@ const CHECKS: u32 = 4;
 /// After this time a call is reported, long before it counts as hung.
 const SLOW: Duration = Duration::from_secs(5);
 
-/// The storage calls in progress, and the limit on how long each may take.
+/// The ages of the storage calls in progress, and the limit on how long each may take.
 #[derive(Debug)]
-pub(super) struct StorageCalls {
+pub(super) struct Watchdog {
     limit: Duration,
     running: BTreeMap<u64, StorageCall>,
     next_number: u64,
@@ -28,12 +30,12 @@ struct StorageCall {
     checks: u32,
 }
 
-impl StorageCalls {
+impl Watchdog {
     pub(super) fn new(limit: Duration) -> Self {
         Self { limit, running: BTreeMap::new(), next_number: 0, next_check: None }
     }
 
-    /// Records the start of a call and returns an id to pass to `end`.
+    /// Records the start of a call and returns its number, to pass to `end`. The numbers start at 1.
     pub(super) fn begin(&mut self, now: Time, operation: &'static str) -> u64 {
         self.next_number += 1;
         self.running.insert(self.next_number, StorageCall { operation, began: now, checks: 0 });
@@ -83,7 +85,7 @@ mod tests {
     const LIMIT: Duration = Duration::from_secs(4);
 
     /// Runs all checks that are due until `end`. Returns the time at which a hung call was detected, if any.
-    fn check_until(calls: &mut StorageCalls, end: Time) -> Option<Time> {
+    fn check_until(calls: &mut Watchdog, end: Time) -> Option<Time> {
         while let Some(check) = calls.next_check().filter(|check| *check <= end) {
             if calls.hung(check).is_some() {
                 return Some(check);
@@ -95,7 +97,7 @@ mod tests {
     #[test]
     fn call_counts_as_hung_after_the_limit_and_at_most_a_quarter_more() {
         for started in [0, 1, 500, 999] {
-            let mut calls = StorageCalls::new(LIMIT);
+            let mut calls = Watchdog::new(LIMIT);
             let first = calls.begin(Time::ZERO, "first");
             let started = Time::from_millis(started);
             calls.begin(started, "second");
@@ -107,7 +109,7 @@ mod tests {
 
     #[test]
     fn calls_that_end_in_time_never_count_as_hung() {
-        let mut calls = StorageCalls::new(LIMIT);
+        let mut calls = Watchdog::new(LIMIT);
         for second in 0..60 {
             let now = Time::from_millis(second * 1_000);
             let number = calls.begin(now, "a write");
@@ -120,7 +122,7 @@ mod tests {
 
     #[test]
     fn call_gets_time_to_end_after_a_jump_of_the_clock() {
-        let mut calls = StorageCalls::new(LIMIT);
+        let mut calls = Watchdog::new(LIMIT);
         let number = calls.begin(Time::ZERO, "a write");
         let later = Time::from_millis(3_600_000);
         assert_eq!(calls.hung(later), None);
