@@ -249,7 +249,7 @@ impl Replica {
                 Verdict::Suspect => {
                     suspect.get_or_insert((zxid, is_full)).1 |= is_full;
                     if is_full {
-                        self.snapshots.postpone(core.now.time);
+                        self.snapshots.schedule.postpone(core.now.time);
                     }
                 }
                 Verdict::Diverged => return Err(Halt::Diverged { zxid }),

@@ -5,9 +5,12 @@ mod apply_queue;
 mod builder;
 mod digest;
 mod digests;
+mod machine_tasks;
 mod machines;
 mod snapshot;
+mod snapshot_schedule;
 mod snapshot_tasks;
+mod snapshot_transfer;
 mod start_check;
 mod state;
 mod summary;
@@ -90,9 +93,9 @@ impl Replica {
         }
         let outcome = outcome?;
         if ends_version || core.state.machines.skips(zxid) {
-            self.snapshots.purge_soon();
+            self.snapshots.schedule.purge_soon();
         }
-        self.snapshots.count_for_machines(kind);
+        self.snapshots.schedule.count_for_machines(kind);
         if let Txn::FeatureLevel(level) = transaction.txn {
             core.event(PeerEvent::FeatureLevelRaised { level });
         }
@@ -105,7 +108,7 @@ impl Replica {
             // faulty server.
             core.event(PeerEvent::ApplyFailed { zxid });
         }
-        self.snapshots.count_applied(len);
+        self.snapshots.schedule.count_applied(len);
         Ok(outcome)
     }
 
@@ -116,7 +119,7 @@ impl Replica {
 
     /// Returns the problems of this server's machines.
     pub(super) fn problems(&self, core: &Core, now: Time) -> impl Iterator<Item = EnsembleProblem> {
-        self.snapshots.problem(core).into_iter().chain(self.checkpoints.problems(now))
+        self.snapshots.schedule.problem(core).into_iter().chain(self.checkpoints.problems(now))
     }
 
     /// Drops the open comparisons, any unverified snapshot and the proposed commands, because the leader is lost.
