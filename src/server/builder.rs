@@ -1,3 +1,5 @@
+pub(super) mod setup;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::net::SocketAddr;
@@ -34,6 +36,7 @@ pub(super) type OpenStorage =
 /// [`seeds`](Self::seeds), they number themselves and keep their own list. With [`members`](Self::members), you do both.
 #[must_use = "nothing is started until `start` is awaited"]
 pub struct ServerBuilder {
+    // The private fields depend on each other. Only `Setup::parse` reads them.
     pub(super) dir: PathBuf,
     pub(super) address: Option<String>,
     pub(super) seeds: Option<Vec<String>>,
@@ -44,23 +47,23 @@ pub struct ServerBuilder {
     pub(super) replace_after: Option<Option<Duration>>,
     pub(super) backup: Option<PathBuf>,
     pub(super) min_epoch: Option<Epoch>,
-    pub(super) members: Option<(ServerId, BTreeMap<ServerId, String>)>,
-    pub(super) observers: BTreeSet<ServerId>,
-    pub(super) cluster: Option<ClusterId>,
-    pub(super) config: Option<NodeConfig>,
+    members: Option<(ServerId, BTreeMap<ServerId, String>)>,
+    observers: BTreeSet<ServerId>,
+    cluster: Option<ClusterId>,
+    config: Option<NodeConfig>,
     /// `None` unless the host has set them.
     pub(crate) founders: Option<Founders>,
     pub(super) waits_for_sync: bool,
     pub(super) waits_for_recovery: bool,
-    pub(super) listen: Option<SocketAddr>,
-    pub(super) secret: Option<Vec<u8>>,
-    pub(super) other_secret: Option<Vec<u8>>,
-    pub(super) security: Option<Security>,
-    pub(super) streams: Option<Streams>,
+    listen: Option<SocketAddr>,
+    secret: Option<Vec<u8>>,
+    other_secret: Option<Vec<u8>>,
+    security: Option<Security>,
+    streams: Option<Streams>,
     pub(super) link_limits: TcpLimits,
-    pub(super) transport: Option<Arc<dyn Transport>>,
-    pub(super) storage: Option<Arc<dyn Storage>>,
-    pub(super) open_storage: Option<Box<OpenStorage>>,
+    transport: Option<Arc<dyn Transport>>,
+    storage: Option<Arc<dyn Storage>>,
+    open_storage: Option<Arc<OpenStorage>>,
     pub(super) timing: Option<Timing>,
     pub(super) limits: Option<Limits>,
     pub(super) machines: Machines,
@@ -249,7 +252,7 @@ impl ServerBuilder {
         S: Storage + 'static,
         F: Future<Output = Result<S, StorageError>> + Send + 'static,
     {
-        let open: Box<OpenStorage> = Box::new(move |cluster, server| {
+        let open: Arc<OpenStorage> = Arc::new(move |cluster, server| {
             let opening = open(cluster, server);
             Box::pin(async move { Ok(Arc::new(opening.await?) as _) })
         });

@@ -13,6 +13,7 @@ use futures::future::{BoxFuture, OptionFuture, join};
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 
+use super::builder::setup::{Binding, MemberList, Members, Network, PortSetup, Protection, Setup};
 use super::closing::Closing;
 use super::replicas::{self, Joined, Replica};
 use super::shared_session::SharedSession;
@@ -20,7 +21,7 @@ use super::visitors::Visitors;
 use super::{ReplicaError, Server, ServerBuilder, StartError, StopReason, dropped, monitors};
 use crate::consensus::Founders;
 use crate::node::{EmbedError, Node, NodeConfig, NodeConnector, NodeError};
-use crate::peer::{Ensemble, PeerConfig};
+use crate::peer::{Ensemble, PeerConfig, Timing};
 use crate::platform::{self, Platform, QuorumThread, StartingServer, in_context, run_on};
 use crate::remote::{ClientTls, RemoteClients};
 use crate::storage::fs::{DirLock, FileSystem};
@@ -55,6 +56,7 @@ struct Parts {
 /// A start in progress.
 struct Start {
     settings: ServerBuilder,
+    setup: Setup,
     platform: Arc<dyn Platform>,
     thread: Option<QuorumThread>,
     /// The runtime of the caller, if it has one.
@@ -83,16 +85,15 @@ impl ServerBuilder {
     }
 
     async fn check_and_start(self) -> Result<Server, StartError> {
-        self.check()?;
-        self.without_effect()
-            .for_each(|(setting, why)| tracing::warn!("`{setting}` has no effect {why}; remove it"));
+        let setup = Setup::parse(&self)?;
+        self.warn_of_settings_without_effect(&setup);
         let platform = platform::current();
         let has_thread =
-            platform.has_threads() && self.own_thread.unwrap_or_else(|| !self.needs_runtime_of_host());
+            platform.has_threads() && self.own_thread.unwrap_or_else(|| !self.needs_runtime_of_host(&setup));
         let thread = has_thread.then(QuorumThread::start).transpose().map_err(EmbedError::System)?;
         let host = Handle::try_current().ok();
         thread.iter().zip(&host).for_each(|(thread, host)| thread.end_with(host));
-        let start = Start { settings: self, platform, thread: thread.clone(), host };
+        let start = Start { settings: self, setup, platform, thread: thread.clone(), host };
         run_on(thread.as_ref(), start.run().boxed()).await.ok_or(StopReason::Aborted)?
     }
 
@@ -106,26 +107,15 @@ impl ServerBuilder {
         }
     }
 
-    fn needs_runtime_of_host(&self) -> bool {
+    fn needs_runtime_of_host(&self, setup: &Setup) -> bool {
         // Paused time jumps to the next timer whenever the host waits for another thread, so each of its timeouts would expire.
         // But it also jumps while a replica waits for a socket, so replicas on that runtime would never find each other.
-        self.has_parts_of_host()
+        setup.has_parts_of_host()
             || !self.expects_other_replicas() && is_time_paused() && check_runtime().is_ok()
     }
 
     fn expects_other_replicas(&self) -> bool {
         self.seeds.is_some() && self.voters.is_none_or(|voters| voters > 1)
-    }
-
-    /// Returns whether the server uses code of the host that may need the host's runtime.
-    fn has_parts_of_host(&self) -> bool {
-        self.transport.is_some()
-            || self.has_own_storage()
-            || self.streams.as_ref().is_some_and(|it| !it.is_http)
-    }
-
-    const fn has_own_storage(&self) -> bool {
-        self.storage.is_some() || self.open_storage.is_some()
     }
 
     /// Returns who may bootstrap an ensemble with this whole configuration. If the host has both allowed and forbidden that, nobody may.
@@ -142,68 +132,20 @@ impl ServerBuilder {
         }
     }
 
-    /// Returns the settings that have no effect, each with the reason. Earlier releases accepted them, so they are not refused.
-    fn without_effect(&self) -> impl Iterator<Item = (&'static str, &'static str)> {
-        let has_list = self.members.is_some() || self.config.is_some();
-        let has_own_limits = self.link_limits != TcpLimits::default();
-        let all = [
-            ("replace_after", "with a fixed list", self.replace_after.is_some() && has_list),
-            ("zone", "with an empty name", self.zone.as_ref().is_some_and(|zone| zone.trim().is_empty())),
-            (
-                "link_limits",
-                "with a `transport`",
-                has_own_limits && self.transport.is_some() && self.secret.is_none(),
-            ),
-            ("client_tls", "without `clients`", self.client_tls.is_some() && self.clients.is_none()),
-        ];
-        all.into_iter().filter_map(|(setting, why, applies)| applies.then_some((setting, why)))
-    }
-
-    /// Refuses a setting that would have no effect.
-    fn check(&self) -> Result<(), StartError> {
-        let seeds = [
-            ("address", self.address.is_some()),
-            ("seeds", self.seeds.is_some()),
-            ("voters", self.voters.is_some()),
-            ("name", self.name.is_some()),
-            ("zone", self.zone.is_some()),
-            ("found_from", self.backup.is_some()),
-            ("min_epoch", self.min_epoch.is_some()),
-        ];
-        let list = [
-            ("members", self.members.is_some()),
-            ("observers", !self.observers.is_empty()),
-            ("cluster", self.cluster.is_some()),
-        ];
-        let (secret, security) = (("secret", self.secret.is_some()), ("security", self.security.is_some()));
-        let (listen, streams) = (("listen", self.listen.is_some()), ("streams", self.streams.is_some()));
-        let (config, transport) =
-            (("config", self.config.is_some()), ("transport", self.transport.is_some()));
-        let storage = ("storage", self.storage.is_some());
-        let has_port_for_visitors = secret.1 && (listen.1 || streams.1);
-        let exclusive: [(&[_], &[_]); 7] = [
-            (&seeds, &list),
-            (&seeds, &[config, transport, storage]),
-            (&[storage], &[("open_storage", self.open_storage.is_some())]),
-            (&list, &[config]),
-            (&[("transport", transport.1 && !has_port_for_visitors)], &[secret, security, listen, streams]),
-            (&[secret], &[security]),
-            (&[listen], &[streams]),
-        ];
-        if streams.1 && !secret.1 && !security.1 {
-            let problem = "anyone who reaches the host's port could join through `streams`; set a `secret`, or a `security`";
-            return Err(StartError::Settings(problem.to_owned()));
+    /// Warns of each setting that has no effect. Earlier releases accepted those, so they are not refused.
+    fn warn_of_settings_without_effect(&self, setup: &Setup) {
+        let warn = |setting: &str, why: &str| tracing::warn!("`{setting}` has no effect {why}; remove it");
+        if self.replace_after.is_some() && !matches!(setup.members(), Members::Seeds) {
+            warn("replace_after", "with a fixed list");
         }
-        if self.other_secret.is_some() && !secret.1 {
-            return Err(StartError::Settings("`other_secret` needs a `secret`; set both".to_owned()));
+        if self.zone.as_ref().is_some_and(|zone| zone.trim().is_empty()) {
+            warn("zone", "with an empty name");
         }
-        let first_set =
-            |settings: &[(&'static str, bool)]| settings.iter().find(|(_, is_set)| *is_set).map(|set| set.0);
-        match exclusive.iter().find_map(|(some, others)| first_set(some).zip(first_set(others))) {
-            Some((one, other)) => {
-                Err(StartError::Settings(format!("`{one}` does not go with `{other}`; remove one")))
-            }
-            None => Ok(()),
+        if self.link_limits != TcpLimits::default() && setup.network().port().is_none() {
+            warn("link_limits", "with a `transport`");
+        }
+        if self.client_tls.is_some() && self.clients.is_none() {
+            warn("client_tls", "without `clients`");
         }
     }
 }
@@ -226,12 +168,16 @@ impl Start {
                 None => self.with_seeds().await?,
             };
         settings.warn_of_capped_sessions(&config.peer);
-        let (list, dir) = (list.as_ref(), (!settings.has_own_storage()).then_some(&*settings.dir));
+        let list = list.as_ref();
+        let dir = if self.setup.store().is_custom() { None } else { Some(&*settings.dir) };
         let observer =
             self.platform.observe(StartingServer { config: &config.peer, list, dir, storage: &mut storage });
         let monitor = monitors::combine(settings.monitors.iter().cloned().chain(observer).collect());
         let host = self.thread.as_ref().and(self.host.clone());
-        if let (Some((replica, _)), Some(host), Some(_)) = (&replica, &host, &settings.streams) {
+        if let Some((replica, _)) = &replica
+            && let Some(host) = &host
+            && self.setup.network().port().is_some_and(PortSetup::has_streams)
+        {
             replica.watch_host(host.clone());
         }
         let attach = async { Node::start_with(config, transport, storage, clock, monitor) };
@@ -256,17 +202,10 @@ impl Start {
             }
             end.send_replace(Some(reason));
         });
-        let Self { settings, platform, thread, host } = self;
+        let Self { settings, setup, platform, thread, host } = self;
         let closing = Closing::new(&settings, files, Arc::clone(&platform));
         let ServerBuilder {
-            dir,
-            client_options,
-            connections,
-            waits_for_recovery,
-            zone,
-            secret,
-            stop_timeout,
-            ..
+            dir, client_options, connections, waits_for_recovery, zone, stop_timeout, ..
         } = settings;
         let mut server = Server {
             node,
@@ -295,7 +234,8 @@ impl Start {
                 if let Some(tls) = server.client_tls.clone() { clients.with_tls(tls) } else { clients };
             clients.accept_from(listener)
         });
-        let links = server.links.upgrade().filter(|_| secret.is_some());
+        let has_secret = setup.network().port().is_some_and(PortSetup::has_secret);
+        let links = if has_secret { server.links.upgrade() } else { None };
         let visitors = links.as_deref().map(Links::port).or(port.as_deref()).map(|port| {
             Visitors { node: server.node.clone(), zone, list: list.cloned(), connections }.receive(port)
         });
@@ -332,29 +272,35 @@ impl Start {
 
     /// Returns the configuration and the addresses, if the server has a fixed list.
     fn fixed_config(&self) -> Result<Option<(NodeConfig, Addresses)>, StartError> {
-        let settings = &self.settings;
-        if let Some(config) = &settings.config {
-            let addresses = config.peer.all_addresses();
-            let mut config = config.clone();
-            config.peer.founding.founders = settings.founders_beside(&config.peer);
-            return Ok(Some((self.configure(config)?, addresses)));
-        }
-        let Some((server, peers)) = &settings.members else { return Ok(None) };
-        if let Some(unknown) = settings.observers.iter().find(|observer| !peers.contains_key(observer)) {
+        let (config, addresses) = match self.setup.members() {
+            Members::Seeds => return Ok(None),
+            Members::List(list) => (self.config_of(list)?, list.addresses.clone()),
+            Members::Config(given) => {
+                let mut config = NodeConfig::clone(given);
+                config.peer.founding.founders = self.settings.founders_beside(&given.peer);
+                (config, given.peer.all_addresses())
+            }
+        };
+        Ok(Some((self.configure(config)?, addresses)))
+    }
+
+    fn config_of(&self, list: &MemberList) -> Result<NodeConfig, StartError> {
+        let MemberList { cluster, own, addresses, observers } = list;
+        if let Some(unknown) = observers.iter().find(|observer| !addresses.contains_key(observer)) {
             return Err(StartError::Settings(format!("the observer {unknown} is not among the `members`")));
         }
-        let ensemble = Ensemble::majority(peers.keys().copied()).with_observers(settings.observers.clone());
-        let mut peer = self.peer_config(settings.cluster.unwrap_or(ClusterId::new(1)), *server, ensemble)?;
-        peer.founding.founders = settings.founders.unwrap_or(Founders::AllVoters);
-        if settings.transport.is_some() && has_placeholders(peers) {
+        let ensemble = Ensemble::majority(addresses.keys().copied()).with_observers(observers.clone());
+        let mut peer = self.peer_config(*cluster, *own, ensemble)?;
+        peer.founding.founders = self.settings.founders.unwrap_or(Founders::AllVoters);
+        if matches!(self.setup.network(), Network::Custom { .. }) && has_placeholders(addresses) {
             tracing::warn!(
                 "all `members` have the same address, so the `transport` does not get it; if it is a placeholder, make it \
                  empty, and otherwise return it from `Transport::peers`"
             );
         } else {
-            peer.add_addresses(peers.clone());
+            peer.add_addresses(addresses.clone());
         }
-        Ok(Some((self.configure(peer.into())?, peers.clone())))
+        Ok(peer.into())
     }
 
     fn peer_config(
@@ -387,24 +333,23 @@ impl Start {
 
     async fn with_list(&self, config: NodeConfig, peers: &Addresses) -> Result<Parts, StartError> {
         let (cluster, server) = (config.peer.cluster, config.peer.server);
-        let open_port = || {
+        let open_port = |port| {
             let address = peers.get(&server).cloned().unwrap_or_default();
             let malformed = TransportError::PeerAddress { peer: server, address: address.clone() };
-            self.open_port(&address, Names::PerServer(cluster, server), malformed.into())
+            self.open_port(port, &address, Names::PerServer(cluster, server), malformed.into())
         };
-        let ((transport, links), port) = match &self.settings.transport {
-            Some(own) => {
-                ((Arc::clone(own), Weak::new()), self.settings.secret.is_some().then(open_port).transpose()?)
+        let ((transport, links), port) = match self.setup.network() {
+            Network::Custom { transport, port } => {
+                ((Arc::clone(transport), Weak::new()), port.as_ref().map(open_port).transpose()?)
             }
+            Network::Links(port) => {
+                port.security().check_peers(peers)?;
+                (start_links(open_port(port)?, &config.peer), None)
+            }
+        };
+        let (storage, files) = match self.setup.store().open_custom(cluster, server).await? {
+            Some(storage) => (storage, None),
             None => {
-                self.security().check_peers(peers)?;
-                (start_links(open_port()?, &config.peer), None)
-            }
-        };
-        let (storage, files) = match (&self.settings.storage, &self.settings.open_storage) {
-            (Some(storage), _) => (Arc::clone(storage), None),
-            (_, Some(open)) => (open(cluster, server).await?, None),
-            (None, None) => {
                 let (files, options) = (self.directory()?, self.platform.file_options(cluster, server));
                 if self.settings.founders == Some(Founders::Majority) {
                     FileStorage::format_on(Arc::clone(&files), &options)?;
@@ -416,6 +361,8 @@ impl Start {
     }
 
     async fn with_seeds(&self) -> Result<Parts, StartError> {
+        let Network::Links(port) = self.setup.network() else { return Err(replicas::no_members()) };
+        let store = self.setup.store();
         let settings = replicas::settings_of(&self.settings)?;
         let config = |cluster, server, ensemble| {
             let mut peer = self.peer_config(cluster, server, ensemble)?;
@@ -426,17 +373,18 @@ impl Start {
         let one = ServerId::new(1);
         config(ClusterId::new(1), one, Ensemble::majority([one]))?;
         let malformed = replicas::malformed("address", &settings.address);
-        let port = self.open_port(&settings.address, Names::Replicas, malformed)?;
+        let port = self.open_port(port, &settings.address, Names::Replicas, malformed)?;
         let files = self.directory()?;
-        if self.settings.has_own_storage() && matches!(owner(&*files), Ok(Some(_))) {
+        if store.is_custom() && matches!(owner(&*files), Ok(Some(_))) {
             let problem = "the directory has the files of a server, which `open_storage` would ignore; use an empty directory";
             return Err(StartError::Settings(problem.to_owned()));
         }
         let Joined { cluster, server, initial, replica, running } =
-            replicas::join(&self.settings, settings, &port, Arc::clone(&files), &*self.platform).await?;
-        let lock = self.settings.has_own_storage().then(|| lock_directory(&*files)).transpose()?;
-        let storage = match &self.settings.open_storage {
-            Some(open) => open(cluster, server).await?,
+            replicas::join(&self.settings, store, settings, &port, Arc::clone(&files), &*self.platform)
+                .await?;
+        let lock = store.is_custom().then(|| lock_directory(&*files)).transpose()?;
+        let storage = match store.open_custom(cluster, server).await? {
+            Some(storage) => storage,
             None => self.open_files(Arc::clone(&files), self.platform.file_options(cluster, server))?,
         };
         let companion: Companion = Box::new(move |node| running.run(node).boxed());
@@ -454,45 +402,54 @@ impl Start {
         })
     }
 
-    /// Returns the security that decides which addresses are allowed.
-    fn security(&self) -> &Security {
-        match (&self.settings.secret, &self.settings.security) {
-            // The links are encrypted, so any address is allowed.
-            (Some(_), _) => &Security::InsecureTrustedNetwork,
-            (None, security) => security.as_ref().unwrap_or(&Security::LoopbackOnly),
-        }
-    }
-
     /// Starts to accept streams as the server at `address`. Returns `malformed` if that is not of the form `host:port`.
-    fn open_port(&self, address: &str, names: Names, malformed: StartError) -> Result<Arc<Port>, StartError> {
+    fn open_port(
+        &self,
+        port: &PortSetup,
+        address: &str,
+        names: Names,
+        malformed: StartError,
+    ) -> Result<Arc<Port>, StartError> {
         let settings = &self.settings;
-        let listen = settings.listen.or_else(|| listen_address(address)).ok_or(malformed)?;
+        let listen = match port.binding {
+            Binding::Listen(listen) => listen,
+            Binding::OwnAddress | Binding::Streams(_) => listen_address(address).ok_or(malformed)?,
+        };
         settings.link_limits.validate()?;
-        self.security().check_address(listen)?;
-        let tls = match (&settings.secret, &settings.security) {
-            (Some(secret), _) => Some(Tls::with_secret(secret, settings.other_secret.as_deref())?),
-            (None, Some(Security::MutualTls(certificates))) => {
+        port.security().check_address(listen)?;
+        let tls = match &port.protection {
+            Protection::Secret { own, other } => Some(Tls::with_secret(own, other.as_deref())?),
+            Protection::Security(Security::MutualTls(certificates)) => {
                 let own =
                     if let Names::PerServer(_, own) = names { Some((own, address.to_owned())) } else { None };
                 Some(Tls::with_certificates(certificates, names, own.into_iter().collect())?)
             }
-            (None, _) => None,
+            Protection::Security(_) => None,
         };
         let tls = if self.platform.has_threads() { tls.map(Tls::on_threads).transpose()? } else { tls };
         let (platform, system) = (Arc::clone(&self.platform), self.platform.network());
         let mut limits = settings.link_limits.clone();
-        let timing = settings.timing.as_ref().or(settings.config.as_ref().map(|config| &config.peer.timing));
         // A new connection loses frames, and so disconnects the clients that the sync timeout would have spared.
-        limits.idle_timeout = limits.idle_timeout.max(timing.cloned().unwrap_or_default().sync_timeout());
-        let (network, incoming): (Arc<dyn StreamNetwork>, _) = match &settings.streams {
-            Some(streams) => {
+        limits.idle_timeout = limits.idle_timeout.max(self.timing().sync_timeout());
+        let (network, incoming): (Arc<dyn StreamNetwork>, _) = match &port.binding {
+            Binding::Streams(streams) => {
                 (Arc::new(streams.with_names(system).for_links(&mut limits)), streams.incoming()?)
             }
-            None if settings.listen.is_some() => (system, platform.listen(listen)?),
-            None => (Arc::clone(&system), listen_as(address, listen, system, move |at| platform.listen(at))?),
+            Binding::Listen(_) => (system, platform.listen(listen)?),
+            Binding::OwnAddress => {
+                (Arc::clone(&system), listen_as(address, listen, system, move |at| platform.listen(at))?)
+            }
         };
-        let is_loopback_only = matches!(self.security(), Security::LoopbackOnly);
+        let is_loopback_only = matches!(port.security(), Security::LoopbackOnly);
         Ok(Port::open(Endpoint { network, tls, is_loopback_only, limits }, incoming))
+    }
+
+    fn timing(&self) -> Timing {
+        match (&self.settings.timing, self.setup.members()) {
+            (Some(timing), _) => timing.clone(),
+            (None, Members::Config(config)) => config.peer.timing.clone(),
+            (None, Members::Seeds | Members::List(_)) => Timing::default(),
+        }
     }
 
     fn directory(&self) -> Result<Arc<dyn FileSystem>, StartError> {

@@ -6,18 +6,15 @@ use super::autopilot::{Identity, to_ensemble};
 use crate::backup::{self, BackupError, FoundingOptions};
 use crate::node::EmbedError;
 use crate::platform::{Platform, off_the_runtime};
+use crate::server::builder::setup::Store;
 use crate::server::{ServerBuilder, StartError};
 use crate::storage::fs::FileSystem;
 use crate::storage::{FileStorage, Storage, StorageError};
 use crate::types::{DiskId, DiskState, Epoch, LogOp, Membership, SeededRng, WriteBatch};
 
 /// Fails unless the host's storage for these new ids is empty, and knows that it may have lost data.
-pub(super) async fn check_own_storage(
-    identity: &Identity,
-    builder: &ServerBuilder,
-) -> Result<(), StartError> {
-    let Some(open) = &builder.open_storage else { return Ok(()) };
-    let storage = open(identity.cluster, identity.server).await?;
+pub(super) async fn check_own_storage(identity: &Identity, store: &Store) -> Result<(), StartError> {
+    let Some(storage) = store.open_custom(identity.cluster, identity.server).await? else { return Ok(()) };
     let found = storage.recover().await;
     storage.close().await;
     let found = found?;
@@ -37,13 +34,13 @@ pub(super) async fn prepare(
     identity: &Identity,
     files: Arc<dyn FileSystem>,
     builder: &ServerBuilder,
+    store: &Store,
     platform: &dyn Platform,
 ) -> Result<(), StartError> {
     let mut founding = FoundingOptions::default().voters(to_ensemble(&identity.initial).voters());
     founding.resumes = true;
     let founding = founding.min_epoch(builder.min_epoch.unwrap_or_default());
-    if let Some(open) = &builder.open_storage {
-        let storage = open(identity.cluster, identity.server).await?;
+    if let Some(storage) = store.open_custom(identity.cluster, identity.server).await? {
         let prepared = prepare_own(&*storage, &founding, builder, platform).await;
         storage.close().await;
         return prepared;

@@ -14,6 +14,7 @@ use crate::backup;
 use crate::node::EmbedError;
 use crate::peer::Ensemble;
 use crate::platform::{Platform, off_the_runtime};
+use crate::server::builder::setup::Store;
 use crate::server::{ServerBuilder, StartError};
 use crate::storage::fs::FileSystem;
 use crate::transport::links::Port;
@@ -31,6 +32,7 @@ pub(in crate::server) struct Joined {
 /// Looks for the other replicas. Unless this one has an id, waits until it has founded the ensemble or was admitted.
 pub(in crate::server) async fn join(
     builder: &ServerBuilder,
+    store: &Store,
     settings: Settings,
     port: &Port,
     files: Arc<dyn FileSystem>,
@@ -45,13 +47,13 @@ pub(in crate::server) async fn join(
         file.write(&record)?;
     }
     let mut driver = Driver::new(Autopilot::new(Time::ZERO, settings, record.clone(), rng), port);
-    let identity = match until_start(&mut driver, &file, &mut record, builder, platform).await {
+    let identity = match until_start(&mut driver, &file, &mut record, builder, store, platform).await {
         Err(error) if record == first => return Err(file.remove().map_or_else(Into::into, |()| error)),
         identity => identity?,
     };
     drop(file);
     if identity.needs_format {
-        first_data::prepare(&identity, Arc::clone(&files), builder, platform).await?;
+        first_data::prepare(&identity, Arc::clone(&files), builder, store, platform).await?;
         RecordFile::open(files)?.0.write(&record.formatted())?;
     }
 
@@ -68,6 +70,7 @@ async fn until_start(
     file: &RecordFile,
     record: &mut Record,
     builder: &ServerBuilder,
+    store: &Store,
     platform: &dyn Platform,
 ) -> Result<Identity, StartError> {
     loop {
@@ -80,7 +83,7 @@ async fn until_start(
             (Output::Persist(next), _) => {
                 // Once the ids are recorded, each start takes the storage for its own.
                 if let (None, Some(identity)) = (record.identity(), next.identity()) {
-                    first_data::check_own_storage(identity, builder).await?;
+                    first_data::check_own_storage(identity, store).await?;
                 }
                 file.write(&next)?;
                 *record = next;

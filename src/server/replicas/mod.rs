@@ -33,7 +33,7 @@ use crate::node::Node;
 
 pub(crate) use self::autopilot::Departure;
 pub(super) use self::join::{Joined, join};
-pub(super) use self::settings::{malformed, settings_of};
+pub(super) use self::settings::{malformed, no_members, settings_of};
 
 /// The host's handle to a replica that is a member.
 pub(super) struct Replica {

@@ -17,7 +17,7 @@ const MAX_NAME_LEN: usize = 256;
 
 pub(in crate::server) fn settings_of(builder: &ServerBuilder) -> Result<Settings, StartError> {
     let (Some(address), Some(seeds)) = (&builder.address, &builder.seeds) else {
-        return Err(StartError::Settings("set `address` and `seeds`, or else `members`".to_owned()));
+        return Err(no_members());
     };
     let address = &with_brackets(address.trim());
     let own = HostPort::parse(address).ok_or_else(|| malformed("address", address))?;
@@ -54,6 +54,10 @@ pub(in crate::server) fn settings_of(builder: &ServerBuilder) -> Result<Settings
         stop_timeout: builder.stop_timeout,
         old_leases: builder.backup.as_ref().map(|_| builder.timing.clone().unwrap_or_default().session_max),
     })
+}
+
+pub(in crate::server) fn no_members() -> StartError {
+    StartError::Settings("set `address` and `seeds`, or else `members`".to_owned())
 }
 
 pub(in crate::server) fn malformed(what: &str, address: &str) -> StartError {
