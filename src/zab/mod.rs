@@ -37,26 +37,29 @@
 //! | the paper | here | why |
 //! |---|---|---|
 //! | The leader adopts the most recent history of its quorum. | It steps down if another is more recent. | The election prefers that history anyway, so entries flow in one direction only. |
-//! | Messages carry whole histories. | A learner reports the last entry of each epoch, and gets the difference or a snapshot. | Histories are large, and logs are purged. |
+//! | Messages carry whole histories. | A learner reports the last entry of each recent epoch, and gets the difference or a snapshot. | Histories are large, and logs are purged. |
 //! | A follower stores the epoch and its history atomically. | It stores the history first, then the epoch. | No storage has to write a whole history in one step. |
 //! | A zxid identifies an entry. | An entry also names the bid that proposed it. | After a loss of data, two leaders can use one epoch. |
-//! | A follower answers only an epoch above its promise. | It also follows the promised epoch, or an older one that its history allows. That answer is no promise, and in an older epoch it counts for nothing. | A server can return, also after a failed bid, without an election. |
+//! | A follower answers only an epoch above its promise. | It also follows the promised epoch, or an older one that its history allows. That answer is a promise only to the bid that already has it. In an older epoch, its acknowledgements do not count. | A server can return, also after a failed bid, without an election. |
 //! | The leader is also a follower, and any quorum will do. | Its own promise and its own epoch are durable first. | A restart cannot make it use an epoch twice. |
-//! | Each proposal has its own ACK and COMMIT. | Both cover all entries up to a zxid. | One write and one message serve a batch. |
+//! | Each proposal has its own ACK and COMMIT. | Both cover all entries up to a zxid. Proposals carry the commit point, also while a learner catches up. | One write and one message serve a batch. |
 //! | A follower delivers what is committed. | Each server also waits for its own disk. | It never shows what a restart could take back. |
 //! | Channels keep the order, and lose nothing until they close. | A *link* numbers its messages, and is reset at a gap. | A transport may lose, repeat and reorder frames. |
 //! | Stable storage never forgets. | A server that may have lost data neither leads nor counts until it is synchronised. A heartbeat shows that the promises of a quorum held at one time. | Disks get damaged, replaced and restored. |
-//! | The leader's history always wins. | A learner never removes a committed entry. The side without a quorum stops with a [`Conflict`]. | If a majority has lost data, only an operator can choose. |
+//! | The leader's history always wins. | A server stores its commit point, and refuses a history that is shown to lack it. The side without a quorum stops with a [`Conflict`]. | If a majority has lost data, only an operator can choose. |
 //! | The processes are fixed, and all vote. | Observers do not vote. The voters [change](Zab::change_voters) with an epoch, by quorums of both lists. | An ensemble grows and moves while it serves. |
 //! | Each epoch has its election. | A leader can start its next epoch on the same links, or [hand over](Zab::hand_over). | A full counter, new voters or a planned stop cause no outage. |
-//! | There are no reads. | A round of heartbeats [confirms](Zab::confirm) the leadership. | A linearizable read then needs no write and no clock. |
+//! | There are no reads. | A round of heartbeats [confirms](Zab::confirm) the leadership. So does the request of a follower that is a quorum with its leader. | A linearizable read then needs no write and no clock. |
+//! | Every history starts empty. | An ensemble can start from a backup. That bid skips epochs, its leader needs no vote, and empty servers count. | The backup replaces what they have lost. |
+//! | Any process may join. | A leader [refuses](JoinRefusal) strangers, old releases and implausible epochs. | Servers get wrong addresses and settings. |
+//! | A process works or has crashed. | A role also ends if a disk hangs, or only heartbeats get through. | Such a leader would stop a healthy majority. |
 //!
 //! The source of this page continues with a map from each step of the paper to its function.
 
 // # From the paper to the code
 //
 // The paper's stable variables f.p and f.a are in `stable.rs`, and its history in `history.rs`. Wherever a step needs a quorum,
-// `leader/trust.rs` decides who counts. An input only records what has happened. Most steps of a leader run in its `flush`, when
+// `leader/trust.rs` decides who counts. From phase 2 on, a leader mostly records its inputs, and acts in its `flush`, when
 // the host polls.
 //
 // | step                                                      | file                    | function              |
@@ -83,7 +86,8 @@
 // | and acknowledges it once it is durable (ACK).             | `learner/mod.rs`        | `flush`               |
 // | With a quorum, the leader commits it,                     | `leader/broadcast.rs`   | `count_commits`       |
 // | and so does the follower (COMMIT).                        | `learner/entries.rs`    | `handle_commit`       |
-// | Each server delivers in order.                            | `history.rs`            | `deliver`             |
+// | Each server finds what is committed and durable,          | `history.rs`            | `update_deliverable`  |
+// | and delivers that in order.                               | `history.rs`            | `deliver`             |
 // | A late follower joins the running epoch in the same way.  | `leader/discovery.rs`   | `handle_join`         |
 // | A leader without a quorum steps down.                     | `leader/progress.rs`    | `check_quorum`        |
 // | A follower leaves a silent leader.                        | `learner/mod.rs`        | `handle_timeout`      |

@@ -113,7 +113,7 @@ impl Stable {
         }
     }
 
-    /// Returns the largest epoch that this server has promised: it follows no leader of an older one (`f.p` in the paper).
+    /// Returns the largest epoch that this server has promised: it counts for no leader of an older one (`f.p` in the paper).
     pub(super) const fn accepted(&self) -> Epoch {
         self.accepted
     }

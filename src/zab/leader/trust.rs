@@ -2,7 +2,8 @@
 //!
 //! In the ZAB paper every voter counts, because no disk ever forgets. Here a learner counts if three things hold:
 //!
-//! 1. It has a vote in the leader's [list of voters](super::voters).
+//! 1. It has a vote in the leader's [list of voters](super::voters). [`Quorum`](crate::quorum::Quorum) applies weights and
+//!    groups, and demands both lists during a change.
 //! 2. Its [`Standing`] is `Counts`.
 //! 3. It has done what the decision at hand needs; see [`Tally`].
 //!
@@ -13,21 +14,26 @@
 //!
 //! | from | event | to |
 //! |---|---|---|
-//! | | It joins as an observer. | `Observer` |
+//! | | It joins as an observer, and the leader knows of no vote for it. | `Observer` |
 //! | | It joins, and reports a possible loss or [an unknown disk](is_disk_known). | `Recovering` |
-//! | | It joins with neither. | `Counts` |
+//! | | It joins with neither, or helps to bootstrap an ensemble from the leader's copy. | `Counts` |
 //! | `Counts` | It lacks an entry that it has acknowledged before. | `Recovering` |
 //! | `Counts`, `Recovering` | It has promised a newer epoch. | `PromisedNewer` |
 //! | `Recovering` | It has acknowledged NEWLEADER, its disk is known, and the leader is established. | `Counts` |
 //! | any but an observer without a new vote | It is up to date, and the leader starts its next epoch. | `Counts` if its disk is known, or else `Recovering` |
 //!
 //! A recovering learner may have forgotten that it promised a newer epoch, or belonged to that epoch's quorum. It must not help
-//! an older leader to form a competing quorum. So its synchronisation is on [`Hold`] until a quorum of the others has answered a
+//! an older leader to form a competing quorum. So its NEWLEADER is on [`Hold`] until a quorum of the others has answered a
 //! later heartbeat. Their answers show that no newer epoch had a quorum: any two quorums share a server, and all servers that
 //! answered still followed this leader. Viewstamped Replication requires the same for a recovering replica.
 //!
-//! Three checks of a quorum ignore the standing, and none of them elects or commits. `answer_deadline` and `resolve_conflicts`
-//! can only end a bid. `complete_voter_change` asks who has stored the new list, in an epoch that is already established.
+//! Four checks of a quorum ignore the standing. None of them counts a promise or an entry:
+//!
+//! * `answer_deadline` ends a bid whose epoch does not reach a quorum.
+//! * `resolve_conflicts` stops a bidder for good if a quorum has committed entries that it lacks.
+//! * `complete_voter_change` asks who has stored the completion of a change, in an epoch that is already established.
+//! * `is_replaceable` asks whether the other voters could ever be a quorum. If not, and the leader's history is empty, nothing was
+//!   committed, and [another disk](is_disk_known) is harmless.
 
 use crate::types::{DiskRecord, Zxid};
 
@@ -76,7 +82,8 @@ enum Hold {
 pub(super) enum Tally {
     /// The learner has joined. With a quorum, the leader chooses its epoch.
     Joined,
-    /// It has answered the epoch, with or without a promise. A bid ends if a quorum has answered, but no quorum has promised.
+    /// It has answered the epoch, with or without a promise. A bid without new voters ends if a quorum has answered, but
+    /// no quorum has promised.
     Answered,
     /// It has promised the epoch to this bid. With a quorum, the synchronisation starts.
     Promised,
@@ -137,7 +144,8 @@ impl Trust {
         self.is_disk_known = true;
     }
 
-    /// Takes a learner that is up to date into the leader's next epoch. It must answer that epoch too.
+    /// Takes a learner that is up to date into the leader's next epoch. It must answer that epoch too, so a promise that is
+    /// still newer would show again.
     pub(super) const fn start_next_epoch(&mut self, may_vote: bool) {
         if may_vote || !self.is_observer() {
             self.standing = if self.is_disk_known { Standing::Counts } else { Standing::Recovering };
@@ -211,6 +219,7 @@ pub(super) fn is_disk_known(join: &Join, evidence: &Evidence<'_>) -> bool {
     match evidence.recorded {
         Some(known) if known.disk == join.disk => true,
         // An earlier leader may have synchronised the new data, and then lost its leadership before it could record the new id.
+        // A bid records it with its epoch. An established leader needs its next epoch for that; see `admit_disks`.
         Some(known) => {
             let is_harmless = known.since <= join.history_epoch || evidence.is_nothing_committed;
             !join.may_have_lost_data && !evidence.is_established && is_harmless
