@@ -196,3 +196,9 @@ pub fn decode_active_sessions(payload: &[u8]) -> Vec<SessionId> {
 pub fn encode_active_sessions(sessions: Vec<SessionId>) -> Result<Bytes, CodecError> {
     peer::encode_active_sessions(sessions)
 }
+
+/// Returns whether a link sends this message to repair itself. Its body and its number then have another meaning.
+#[must_use]
+pub const fn is_repair(message: &crate::zab::ZabMessage) -> bool {
+    message.sequence == crate::zab::REPAIR_SEQUENCE
+}

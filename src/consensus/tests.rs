@@ -102,10 +102,7 @@ impl Net {
     }
 
     fn later(&mut self, to: ServerId, event: Event) {
-        // Each reordered message resets its link, so progress is certain only once the faults have ended.
-        let is_in_order =
-            matches!(event, Event::Input(ConsensusInput::Message { .. })) && !self.rng.chance(self.faults, 4);
-        let delay = if is_in_order { 4 } else { self.rng.below(8) };
+        let delay = self.rng.below(8);
         self.events.push((self.now + Duration::from_millis(delay), to, event));
     }
 

@@ -1,9 +1,37 @@
+//! A link turns any transport into the channel that ZAB assumes: messages arrive once and in order, or the link is reset.
+//!
+//! 1. The sender numbers its messages. It keeps copies until a heartbeat reports their arrival.
+//! 2. The receiver drops duplicates, and holds early messages. It asks for the missing ones when a gap opens. If no message
+//!    follows a lost one, the [`Body::SentCount`] of the next heartbeat shows the gap.
+//! 3. The sender repeats what it is asked for, and sends a *mark* behind that. It repeats a message again only if the mark has
+//!    arrived without it.
+//! 4. After a few repetitions, the link is broken.
+//!
+//! So no timer repeats anything, and a link that is only slow carries each message once.
+
+mod copies;
+mod incoming;
+mod repair;
+#[cfg(test)]
+mod tests;
+
 use std::collections::VecDeque;
 use std::time::Duration;
 
 use crate::types::Time;
 
 use super::message::{Body, LinkId, ZabMessage};
+
+use self::copies::Copies;
+use self::incoming::Incoming;
+use self::repair::Repair;
+
+pub(crate) use self::repair::REPAIR_SEQUENCE;
+
+/// How many messages an end keeps for each direction, and how many bytes of them. The largest entry fits, with a full window
+/// of others behind it.
+const MAX_MESSAGES: usize = 16_384;
+const MAX_BYTES: usize = 16 << 20;
 
 /// The lowest link bandwidth that timeouts allow for, in bytes per millisecond: about a quarter of a megabit per
 /// second.
@@ -26,16 +54,14 @@ pub(super) struct Undelivered {
     pub(super) due: Time,
 }
 
-/// One end of a link. It assigns sequence numbers to outgoing messages, checks those of incoming messages, and tracks
-/// which messages the other end has received.
-///
-/// A slow transmission is not a loss, however long it takes. So losses are detected by sequence numbers, not by timers:
-/// the next message shows the gap. If no message follows, a [`Body::SentCount`] shows it.
+/// One end of a link.
 #[derive(Clone, Hash, Debug)]
 pub(super) struct LinkEnd {
     id: LinkId,
+    heartbeat: Duration,
+    incoming: Incoming,
+    copies: Copies,
     sent: u64,
-    received: u64,
     /// The size of each numbered message in flight, oldest first. A message is in flight until the other end reports its arrival.
     in_flight: VecDeque<usize>,
     in_flight_bytes: usize,
@@ -43,36 +69,42 @@ pub(super) struct LinkEnd {
     progress: Time,
 }
 
-/// What to do with a numbered message.
+/// The direction in which a link cannot be repaired. The link must be reset.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Admission {
-    /// This is the next message.
-    Accept,
-    /// The message was already received: drop it.
-    Duplicate,
-    /// An earlier message is missing: reset the link.
-    Gap,
+pub(super) enum Broken {
+    Incoming,
+    Outgoing,
 }
 
 impl LinkEnd {
-    pub(super) const fn new(id: LinkId) -> Self {
+    /// Creates an end that lets frames overtake each other by up to a `heartbeat`.
+    pub(super) fn new(id: LinkId, heartbeat: Duration) -> Self {
         Self {
             id,
+            heartbeat,
+            incoming: Incoming::default(),
+            copies: Copies::default(),
             sent: 0,
-            received: 0,
             in_flight: VecDeque::new(),
             in_flight_bytes: 0,
             progress: Time::ZERO,
         }
     }
 
+    /// Creates the end of a leader, which has received the first message.
+    pub(super) fn joined(id: LinkId, heartbeat: Duration) -> Self {
+        let mut link = Self::new(id, heartbeat);
+        link.incoming.advance();
+        link
+    }
+
     pub(super) const fn id(&self) -> LinkId {
         self.id
     }
 
-    /// Returns how many numbered messages have arrived.
+    /// Returns how many numbered messages have arrived without a gap.
     pub(super) const fn received(&self) -> u64 {
-        self.received
+        self.incoming.received()
     }
 
     /// Creates the next numbered message.
@@ -84,6 +116,7 @@ impl LinkEnd {
         let size = body.size();
         self.in_flight.push_back(size);
         self.in_flight_bytes += size;
+        self.copies.push(body.clone(), size);
         self.sent += 1;
         ZabMessage { link: self.id, sequence: self.sent, body }
     }
@@ -93,26 +126,107 @@ impl LinkEnd {
         ZabMessage { link: self.id, sequence: 0, body }
     }
 
-    /// Creates a message that reveals whether the last numbered one was lost. `None` if all have arrived.
-    pub(super) fn sent_count_message(&self) -> Option<ZabMessage> {
-        (!self.in_flight.is_empty()).then(|| self.unnumbered(Body::SentCount { sent: self.sent }))
+    /// Sends what reveals a lost message or repetition, unless all have arrived. Call this with each heartbeat.
+    pub(super) fn reveal_losses(&self, mut send: impl FnMut(ZabMessage)) {
+        if self.has_in_flight() {
+            send(self.unnumbered(Body::SentCount { sent: self.sent }));
+            self.send_mark(send);
+        }
     }
 
-    pub(super) const fn admit(&mut self, sequence: u64) -> Admission {
-        if sequence <= self.received {
-            return Admission::Duplicate;
+    /// Handles a message of this link. Returns its body if it is the next in order, or has no number. Afterwards, pass in whatever
+    /// [`take_held`](Self::take_held) returns.
+    #[inline]
+    pub(super) fn receive(
+        &mut self,
+        now: Time,
+        sequence: u64,
+        body: Body,
+        send: impl FnMut(ZabMessage),
+    ) -> Result<Option<Body>, Broken> {
+        if sequence == self.received() + 1 {
+            self.incoming.advance();
+            return Ok(Some(body));
         }
-        if sequence != self.received + 1 {
-            return Admission::Gap;
+        if sequence == 0 {
+            if let Body::SentCount { sent } = body {
+                self.incoming.record_sent(sent)?;
+                self.ask(send);
+            }
+            return Ok(Some(body));
         }
-        self.received = sequence;
-        Admission::Accept
+        if sequence == REPAIR_SEQUENCE {
+            self.handle_repair(now, &body, send)?;
+        } else if sequence > self.received() {
+            self.handle_early(sequence, body, send)?;
+        }
+        Ok(None)
     }
 
-    /// Returns whether a message was lost, given that the other end has sent `sent` numbered messages. The count is sent
-    /// after those messages, so they should all have arrived.
-    pub(super) const fn is_missing(&self, sent: u64) -> bool {
-        sent > self.received
+    /// Returns a held message whose turn has come.
+    #[inline]
+    pub(super) fn take_held(&mut self) -> Option<ZabMessage> {
+        let body = self.incoming.take_next()?;
+        Some(ZabMessage { link: self.id, sequence: self.received() + 1, body })
+    }
+
+    #[cold]
+    fn handle_early(
+        &mut self,
+        sequence: u64,
+        body: Body,
+        send: impl FnMut(ZabMessage),
+    ) -> Result<(), Broken> {
+        // A leader that hands over has dropped its links, so it can repeat nothing.
+        if matches!(body, Body::HandOver { .. }) {
+            return Err(Broken::Incoming);
+        }
+        let opens_gap = sequence > self.incoming.last_known() + 1;
+        self.incoming.hold(sequence, body)?;
+        if opens_gap {
+            self.ask(send);
+        }
+        Ok(())
+    }
+
+    #[cold]
+    fn handle_repair(
+        &mut self,
+        now: Time,
+        body: &Body,
+        mut send: impl FnMut(ZabMessage),
+    ) -> Result<(), Broken> {
+        match Repair::inside(body).ok_or(Broken::Incoming)? {
+            Repair::Request(missing) => {
+                // A message may only be late, and so may the last request for it.
+                let patience = self.heartbeat.saturating_mul(2);
+                let repeated = self.copies.repeat(now, patience, &missing)?;
+                if !repeated.is_empty() {
+                    for (sequence, body) in repeated {
+                        send(ZabMessage { link: self.id, sequence, body });
+                    }
+                    self.send_mark(send);
+                }
+            }
+            Repair::Mark(mark) => {
+                self.incoming.record_mark(mark);
+                self.ask(send);
+            }
+        }
+        Ok(())
+    }
+
+    /// Asks for the missing messages, if there are any.
+    fn ask(&self, mut send: impl FnMut(ZabMessage)) {
+        if let Some(missing) = self.incoming.missing() {
+            send(Repair::Request(missing).wrap(self.id));
+        }
+    }
+
+    fn send_mark(&self, mut send: impl FnMut(ZabMessage)) {
+        if let Some(mark) = self.copies.mark() {
+            send(Repair::Mark(mark).wrap(self.id));
+        }
     }
 
     /// Records how many numbered messages the other end has received. Returns whether the count has advanced.
@@ -124,6 +238,7 @@ impl LinkEnd {
         }
         let progress = self.in_flight.len() < before;
         if progress {
+            self.copies.acknowledge(received.min(self.sent));
             self.progress = now;
         }
         progress
@@ -163,79 +278,20 @@ impl LinkEnd {
     pub(super) fn has_in_flight(&self) -> bool {
         !self.in_flight.is_empty()
     }
-}
 
-impl LinkEnd {
+    /// Returns whether a message in flight was asked for again.
+    pub(super) fn is_repairing(&self) -> bool {
+        self.copies.mark().is_some()
+    }
+
+    /// Returns whether the repetition of a message in flight was missing too. That message may be too large for the network.
+    pub(super) fn has_lost_a_repetition(&self) -> bool {
+        self.copies.has_lost_a_repetition()
+    }
+
     /// Applies `change` to every stored time.
     pub(super) fn each_time(&mut self, mut change: impl FnMut(&mut Time)) {
         change(&mut self.progress);
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use bytes::Bytes;
-
-    use super::*;
-
-    const TIMEOUT: Duration = Duration::from_millis(100);
-
-    fn link() -> LinkEnd {
-        LinkEnd::new(LinkId { incarnation: 1, number: 1 })
-    }
-
-    #[test]
-    fn messages_are_accepted_once_and_in_order() {
-        let (mut sender, mut receiver) = (link(), link());
-        let numbers: Vec<_> = (0..3).map(|_| sender.numbered(Time::ZERO, Body::Reset).sequence).collect();
-        assert_eq!(numbers, [1, 2, 3]);
-        assert_eq!(receiver.admit(1), Admission::Accept);
-        assert_eq!(receiver.admit(1), Admission::Duplicate);
-        assert_eq!(receiver.admit(3), Admission::Gap);
-        assert_eq!(receiver.admit(2), Admission::Accept);
-        assert_eq!(receiver.admit(3), Admission::Accept);
-        assert_eq!(receiver.admit(2), Admission::Duplicate);
-    }
-
-    #[test]
-    fn sent_count_reveals_a_lost_last_message() {
-        let (mut sender, mut receiver) = (link(), link());
-        assert_eq!(sender.sent_count_message(), None, "nothing was sent");
-        sender.numbered(Time::ZERO, Body::Reset);
-        sender.numbered(Time::ZERO, Body::Reset);
-        let Some(ZabMessage { sequence: 0, body: Body::SentCount { sent }, .. }) =
-            sender.sent_count_message()
-        else {
-            panic!()
-        };
-        receiver.admit(1);
-        assert!(receiver.is_missing(sent));
-        receiver.admit(2);
-        assert!(!receiver.is_missing(sent));
-        sender.acknowledge(Time::ZERO, 2);
-        assert_eq!(sender.sent_count_message(), None, "all messages have arrived");
-    }
-
-    #[test]
-    fn link_deadline_grows_with_bytes_in_flight_and_restarts_on_progress() {
-        let at = Time::from_millis;
-        let mut link = link();
-        assert_eq!(link.deadline(TIMEOUT), None);
-        let send = |link: &mut LinkEnd, now, kilobytes: usize| {
-            let payloads = vec![Bytes::from(vec![0; kilobytes * 1024])];
-            link.numbered(at(now), Body::Forward { payloads });
-        };
-        send(&mut link, 10, 0);
-        send(&mut link, 50, 32);
-        let both = link.deadline(TIMEOUT).unwrap();
-        assert!((at(1_110)..at(1_200)).contains(&both), "{both}: sending must not restart the timeout");
-        assert!(link.acknowledge(at(1_000), 1));
-        let second = link.deadline(TIMEOUT).unwrap();
-        assert!((at(2_100)..at(2_200)).contains(&second), "{second}");
-        assert!(!link.acknowledge(at(1_500), 1), "nothing new has arrived");
-        assert_eq!(link.deadline(TIMEOUT), Some(second));
-        assert!(link.acknowledge(at(1_600), 2));
-        assert_eq!(link.deadline(TIMEOUT), None);
-        assert!(!link.acknowledge(at(1_700), 99), "acknowledging unsent messages changes nothing");
+        self.copies.each_time(change);
     }
 }

@@ -26,9 +26,8 @@ pub struct LinkId {
 
 /// A message between a leader and a learner. A host encodes it with serde, and sends it on its [lane](Self::lane).
 ///
-/// Most messages are numbered. A duplicate of a numbered message is dropped; a missing one makes the receiver reset the link.
-/// So the transport may lose, duplicate, delay and reorder messages. A message still in transmission does not count as lost,
-/// however slow the link is.
+/// The transport may lose, duplicate, delay and reorder messages. Most are numbered: a duplicate is dropped, an early one is held,
+/// and a missing one is sent again. A message in transmission does not count as lost on a link of 32 kB/s or more.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub struct ZabMessage {
     /// The link that the message belongs to.
@@ -199,8 +198,8 @@ pub enum Body {
         /// How many numbered messages of the leader have arrived on the link.
         received: u64,
     },
-    /// Leader or learner: states how many numbered messages it sent before this one. A receiver that got fewer has lost
-    /// some. Sent with each heartbeat until the other end has reported all as received. Not numbered.
+    /// Leader or learner: states how many numbered messages it sent before this one. A receiver that got fewer asks for
+    /// the rest. Sent with each heartbeat until the other end has reported all as received. Not numbered.
     SentCount {
         /// The last sequence number that was sent.
         sent: u64,

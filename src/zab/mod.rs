@@ -44,7 +44,7 @@
 //! | The leader is also a follower, and any quorum will do. | Its own promise and its own epoch are durable first. | A restart cannot make it use an epoch twice. |
 //! | Each proposal has its own ACK and COMMIT. | Both cover all entries up to a zxid. Proposals carry the commit point, also while a learner catches up. | One write and one message serve a batch. |
 //! | A follower delivers what is committed. | Each server also waits for its own disk. | It never shows what a restart could take back. |
-//! | Channels keep the order, and lose nothing until they close. | A *link* numbers its messages, and is reset at a gap. | A transport may lose, repeat and reorder frames. |
+//! | Channels keep the order, and lose nothing until they close. | A *link* numbers its messages, holds early ones and repeats lost ones. If that fails, it is reset. | A transport may lose, repeat and reorder frames. |
 //! | Stable storage never forgets. | A server that may have lost data neither leads nor counts until it is synchronised. A heartbeat shows that the promises of a quorum held at one time. | Disks get damaged, replaced and restored. |
 //! | The leader's history always wins. | A server stores its commit point, and refuses a history that is shown to lack it. The side without a quorum stops with a [`Conflict`]. | If a majority has lost data, only an operator can choose. |
 //! | The processes are fixed, and all vote. | Observers do not vote. The voters [change](Zab::change_voters) with an epoch, by quorums of both lists. | An ensemble grows and moves while it serves. |
@@ -98,7 +98,7 @@
 //
 // | question                                      | if not                                | file                          | name            |
 // |-----------------------------------------------|---------------------------------------|-------------------------------|-----------------|
-// | Is this the next message?                     | The link is reset.                    | `link.rs`                     | `LinkEnd`       |
+// | Can the messages be put in order?             | The link is reset.                    | `link.rs`                     | `LinkEnd`       |
 // | Does this learner answer and advance?         | The leader drops it.                  | `leader/laggards.rs`          | `drop_laggards` |
 // | Do entries reach a quorum, over any links?    | The leader steps down.                | `leader/progress.rs`          | `Attendance`    |
 // | Does the leader send, and receive?            | The learner leaves, or joins again.   | `learner/deadlines.rs`        | `Deadlines`     |
@@ -136,7 +136,7 @@ use self::learner::{Learner, answer_unknown_link};
 use self::stable::Acknowledged;
 
 pub(crate) use config::Patience;
-pub(crate) use link::transfer_time;
+pub(crate) use link::{REPAIR_SEQUENCE, transfer_time};
 
 pub use config::{MAX_PAYLOAD_LEN, ZabConfig};
 pub use conflict::{CONFLICT_HELP, Conflict};
@@ -286,6 +286,21 @@ impl Zab {
     /// Handles a message. The transport guarantees that it comes from `from`.
     pub fn handle_message(&mut self, now: Time, from: ServerId, message: ZabMessage) {
         self.core.advance(now);
+        self.pass_to_role(from, message);
+        while let Some(held) = self.take_held(from) {
+            self.pass_to_role(from, held);
+        }
+    }
+
+    fn take_held(&mut self, from: ServerId) -> Option<ZabMessage> {
+        match &mut self.role {
+            RoleState::Leader(leader) => leader.take_held(from),
+            RoleState::Learner(learner) => learner.take_held(from),
+            RoleState::Idle => None,
+        }
+    }
+
+    fn pass_to_role(&mut self, from: ServerId, message: ZabMessage) {
         let result = match &mut self.role {
             RoleState::Leader(leader) => leader.handle_message(&mut self.core, from, message),
             RoleState::Learner(learner) => learner.handle_message(&mut self.core, from, message),

@@ -40,12 +40,13 @@ impl Zab {
 
     /// Returns how many bytes are on their way to `server`.
     pub(crate) fn backlog(&self, server: ServerId) -> usize {
-        let link = match &self.role {
-            RoleState::Leader(leader) => leader.link_to(server),
-            RoleState::Learner(learner) if learner.leader() == server => learner.link(),
-            RoleState::Learner(_) | RoleState::Idle => None,
-        };
-        link.map_or(0, LinkEnd::in_flight_bytes)
+        match &self.role {
+            RoleState::Leader(leader) => leader.backlog(server),
+            RoleState::Learner(learner) if learner.leader() == server => {
+                learner.link().map_or(0, LinkEnd::in_flight_bytes)
+            }
+            RoleState::Learner(_) | RoleState::Idle => 0,
+        }
     }
 
     /// Returns the sizes of frames that should have arrived, by the servers to try them with. Requests are tried with each voter,

@@ -5,7 +5,7 @@ use crate::quorum::Quorum;
 use crate::types::{EnsembleId, Epoch, ServerId, Zxid};
 
 use super::super::core::Core;
-use super::super::link::{Admission, LinkEnd};
+use super::super::link::LinkEnd;
 use super::super::message::{AckEpoch, Body, Join, JoinRefusal, LinkId, ZabMessage};
 use super::super::output::StepDownReason;
 use super::learner_link::LearnerLink;
@@ -35,8 +35,7 @@ impl Leader {
                 return Ok(());
             }
         }
-        let mut link = LinkEnd::new(id);
-        if link.admit(sequence) != Admission::Accept {
+        if sequence != 1 {
             core.misbehaved(from, "its Join is not the first message of a link");
             return Ok(());
         }
@@ -59,6 +58,7 @@ impl Leader {
             is_nothing_committed: self.is_nothing_committed(core),
         };
         let trust = Trust::new(&join, is_disk_known(&join, &evidence), self.rounds.last());
+        let link = LinkEnd::joined(id, core.config.heartbeat);
         let mut learner = LearnerLink::new(link, core.now, join, trust);
         let is_new = self.opened_links.insert(from, id);
         if !is_new {

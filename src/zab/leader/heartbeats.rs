@@ -93,9 +93,7 @@ impl Leader {
     /// Reports to each learner how many messages this leader has sent it, so that the learner can detect lost messages.
     pub(super) fn send_sent_counts(&self, core: &mut Core) {
         for (server, learner) in &self.learners {
-            if let Some(message) = learner.link.sent_count_message() {
-                core.send(*server, message);
-            }
+            learner.link.reveal_losses(|message| core.send(*server, message));
         }
     }
 

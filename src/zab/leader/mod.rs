@@ -22,7 +22,7 @@ use std::collections::BTreeMap;
 use crate::types::{Epoch, LeadershipId, ServerId, Time, VoterList, Zxid};
 
 use super::core::Core;
-use super::link::Admission;
+use super::link::Broken;
 use super::message::{Body, JoinRefusal, LinkId, ZabMessage};
 use super::output::{LearnerProgress, ProposeError, StepDownReason, Ticket, ZabEvent, ZabOutput};
 
@@ -124,16 +124,18 @@ impl Leader {
             self.confirm_link(core, from, since, &body);
             return Ok(());
         }
-        if sequence > 0 {
-            match learner.link.admit(sequence) {
-                Admission::Accept => {}
-                Admission::Duplicate => return Ok(()),
-                Admission::Gap => {
-                    self.drop_learner(core, from, "a message of the learner is missing");
-                    return Ok(());
-                }
+        let body = match learner.link.receive(core.now, sequence, body, |message| core.send(from, message)) {
+            Ok(Some(body)) => body,
+            Ok(None) => return Ok(()),
+            Err(broken) => {
+                let reason = match broken {
+                    Broken::Incoming => "a message of the learner is missing",
+                    Broken::Outgoing => "a message of the leader is missing",
+                };
+                self.drop_learner(core, from, reason);
+                return Ok(());
             }
-        }
+        };
         learner.record_heard(core.now);
         if learner.counts_in(Tally::Joined) {
             self.progress.record_alive(core, from, learner);
@@ -174,12 +176,7 @@ impl Leader {
                 self.handle_pong(core, from, round, received);
                 Ok(())
             }
-            (Body::SentCount { sent }, false) => {
-                if learner.link.is_missing(sent) {
-                    self.drop_learner(core, from, "a message of the learner is missing");
-                }
-                Ok(())
-            }
+            (Body::SentCount { .. }, false) => Ok(()),
             (Body::Reset, false) => {
                 self.remove_learner(from);
                 Ok(())
@@ -189,6 +186,11 @@ impl Leader {
                 Ok(())
             }
         }
+    }
+
+    /// Returns an early message of `learner` whose turn has come.
+    pub(super) fn take_held(&mut self, learner: ServerId) -> Option<ZabMessage> {
+        self.learners.get_mut(&learner)?.link.take_held()
     }
 
     pub(super) fn handle_gone(&mut self, core: &mut Core, server: ServerId) {

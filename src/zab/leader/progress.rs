@@ -7,7 +7,6 @@ use std::time::Duration;
 use crate::types::{ServerId, Time};
 
 use super::super::core::Core;
-use super::super::link::LinkEnd;
 use super::super::output::StepDownReason;
 use super::learner_link::LearnerLink;
 use super::sync_state::SyncPhase;
@@ -77,7 +76,7 @@ struct Attendance {
     heard: Option<Time>,
     /// When it last followed this leader, with no message to it overdue.
     followed: Option<Time>,
-    /// Whether its last synchronisation broke off with frames in flight to or from it, and none has completed since.
+    /// Whether its last synchronisation or repair broke off with frames in flight, and no synchronisation has completed since.
     starts_over: bool,
     /// The size of the frames to it, until the host takes it to probe the link.
     undelivered: Option<usize>,
@@ -134,11 +133,11 @@ impl Leader {
         }
     }
 
-    /// Forgets the link to a learner, and records what its synchronisation has left undelivered.
+    /// Forgets the link to a learner, and records what its synchronisation or its repetitions have left undelivered.
     pub(super) fn remove_learner(&mut self, server: ServerId) -> Option<LearnerLink> {
         let learner = self.learners.remove(&server)?;
         if learner.sync.was_sent_voters()
-            && !learner.sync.has_acked_new_leader()
+            && (!learner.sync.has_acked_new_leader() || learner.link.has_lost_a_repetition())
             && let Some(frames) = learner.link.undelivered()
         {
             let attendance = self.progress.attendance.entry(server).or_default();
@@ -162,8 +161,10 @@ impl Leader {
             .collect()
     }
 
-    pub(in crate::zab) fn link_to(&self, learner: ServerId) -> Option<&LinkEnd> {
-        self.learners.get(&learner).map(|learner| &learner.link)
+    /// Returns how many bytes are on their way to a learner. Those that it misses on a second link have had their time.
+    pub(in crate::zab) fn backlog(&self, server: ServerId) -> usize {
+        let Some(LearnerLink { link, .. }) = self.learners.get(&server) else { return 0 };
+        if link.is_repairing() && self.progress.starts_over(server) { 0 } else { link.in_flight_bytes() }
     }
 
     /// Returns the latest `time` that a quorum has reached.

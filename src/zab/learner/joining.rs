@@ -11,7 +11,7 @@ use super::{Learner, LearnerPhase};
 impl Learner {
     /// Opens a new link.
     pub(super) fn join(&mut self, core: &mut Core) {
-        let mut link = LinkEnd::new(core.next_link());
+        let mut link = LinkEnd::new(core.next_link(), core.config.heartbeat);
         let join = Join {
             disk: core.stable.disk_id(),
             levels: core.config.levels,

@@ -15,7 +15,7 @@ use crate::types::{Epoch, ServerId, SnapshotChunk, Time, Zxid};
 
 use super::config::is_long_lag;
 use super::core::Core;
-use super::link::{Admission, LinkEnd, Undelivered, transfer_time};
+use super::link::{Broken, LinkEnd, Undelivered, transfer_time};
 use super::message::{AckEpoch, Body, JoinRefusal, Promise, ZabMessage};
 use super::output::{ForwardError, StepDownReason, Ticket, ZabEvent, ZabOutput};
 
@@ -110,16 +110,18 @@ impl Learner {
             answer_unknown_link(core, from, &ZabMessage { link: id, sequence, body });
             return Ok(());
         };
-        if sequence > 0 {
-            match link.admit(sequence) {
-                Admission::Accept => {}
-                Admission::Duplicate => return Ok(()),
-                Admission::Gap => {
-                    self.handle_gap(core);
-                    return Ok(());
-                }
+        let body = match link.receive(core.now, sequence, body, |message| core.send(from, message)) {
+            Ok(Some(body)) => body,
+            Ok(None) => return Ok(()),
+            Err(broken) => {
+                let reason = match broken {
+                    Broken::Incoming => "a message of the leader is missing",
+                    Broken::Outgoing => "a message of the learner is missing",
+                };
+                self.reset(core, reason);
+                return Ok(());
             }
-        }
+        };
         if !matches!(body, Body::NotLeading) {
             self.deadlines.record_heard(core.now);
         }
@@ -157,18 +159,11 @@ impl Learner {
                 link.acknowledge(core.now, received);
                 self.state.requests.record_processed(processed);
                 core.send(from, link.unnumbered(Body::Pong { round, received: link.received() }));
-                if let Some(message) = link.sent_count_message() {
-                    core.send(from, message);
-                }
+                link.reveal_losses(|message| core.send(from, message));
                 self.deadlines.record_heartbeat(core, timeouts, self.state.phase);
                 Ok(())
             }
-            (Body::SentCount { sent }, false) => {
-                if link.is_missing(sent) {
-                    self.handle_gap(core);
-                }
-                Ok(())
-            }
+            (Body::SentCount { .. }, false) => Ok(()),
             (Body::Acknowledged(voters), false) => {
                 if self.state.phase == LearnerPhase::Entered {
                     for (server, zxid) in voters {
@@ -207,6 +202,11 @@ impl Learner {
             self.reset(core, "the leader misbehaved");
         }
         Ok(())
+    }
+
+    /// Returns an early message of `server` whose turn has come.
+    pub(super) fn take_held(&mut self, server: ServerId) -> Option<ZabMessage> {
+        if server == self.leader { self.link.as_mut()?.take_held() } else { None }
     }
 
     /// Resumes the work that was waiting for a durable write.
@@ -392,17 +392,15 @@ impl Learner {
         self.link.as_ref()?.undelivered()
     }
 
-    fn handle_gap(&mut self, core: &mut Core) {
-        self.reset(core, "a message of the leader is missing");
-    }
-
     /// Resets the link, and joins again: at once if the link has worked, otherwise after a short delay.
     pub(super) fn reset(&mut self, core: &mut Core, reason: &'static str) {
         if let Some(Undelivered { len, due }) = self.requests_in_flight() {
             // The clients send their requests again. After one loss, those get the time that a slow link needs.
-            let again = |lost: Undelivered| Undelivered { len: lost.len.max(len), due: core.now };
-            let first = Undelivered { len, due: due + transfer_time(len) };
-            core.lost = Some(core.lost.map_or(first, again));
+            let is_lost_again =
+                core.lost.is_some() || self.link().is_some_and(LinkEnd::has_lost_a_repetition);
+            let due = if is_lost_again { core.now } else { due + transfer_time(len) };
+            let len = core.lost.map_or(len, |lost| lost.len.max(len));
+            core.lost = Some(Undelivered { len, due });
         }
         self.deadlines.record_reset(core, &self.state);
         if let Some(link) = self.link.take() {

@@ -54,15 +54,26 @@ fn lagging_learner_gets_missing_entries_from_memory_or_log() {
 #[test]
 fn learner_behind_a_lossy_link_is_not_sent_its_whole_backlog_again_and_again() {
     const BACKLOG: usize = 1_000;
-    let mut net = Net::with(1, 1, 2, |config| (config.window, config.chunk) = (2 * BACKLOG, 1));
-    net.form(1, &[]);
-    net.commit(1, BACKLOG, &[1]);
-    net.keep_trace = true;
-    net.faults.lose = 30;
-    net.follow(2, 1);
-    net.until("S2 is synced", |net| net.zab(2).is_synced());
-    let (attempts, messages) = (modes(&mut net, 1, 2).len(), net.bodies(1, 2).len());
-    assert!(attempts > 10 && messages < 5 * BACKLOG, "{messages} messages in {attempts} attempts");
+    let synchronise = |lose| {
+        let mut net = Net::with(1, 1, 2, |config| (config.window, config.chunk) = (2 * BACKLOG, 1));
+        net.form(1, &[]);
+        net.commit(1, BACKLOG, &[1]);
+        net.keep_trace = true;
+        net.faults.lose = lose;
+        net.until("S2 is synced", |net| {
+            if net.zab(2).leader().is_none() {
+                net.follow(2, 1);
+            }
+            net.zab(2).is_synced()
+        });
+        let messages = net.bodies(1, 2).iter().filter(|body| matches!(body, Body::Inform { .. })).count();
+        (modes(&mut net, 1, 2).len(), messages)
+    };
+    let (attempts, messages) = synchronise(30);
+    assert!(attempts == 1 && messages < BACKLOG * 11 / 10, "{messages} messages in {attempts} attempts");
+    // Here some messages run out of repetitions.
+    let (attempts, messages) = synchronise(400);
+    assert!(attempts > 1 && messages < 5 * BACKLOG, "{messages} messages in {attempts} attempts");
 }
 
 #[test]
@@ -352,10 +363,9 @@ fn heartbeats_reveal_a_lost_last_message() {
     net.run(Duration::from_millis(20));
     net.heal();
     net.until("S3 delivers the entry", |net| net.zab(3).delivered() == zxid);
-    assert_eq!(net.server(3).links_lost, 1);
+    assert_eq!(net.server(3).links_lost, 0);
     assert_eq!((net.server(1).ended.len(), net.server(3).ended.len()), (0, 0), "no election was needed");
     // The other direction: an acknowledgement is lost.
-    net.until("S3 is synced again", |net| net.zab(3).is_synced());
     net.isolate(2);
     net.blocked.insert((sid(3), sid(1)));
     let zxid = net.propose(1, 1)[0];
@@ -367,7 +377,7 @@ fn heartbeats_reveal_a_lost_last_message() {
 }
 
 #[test]
-fn links_survive_duplicates_and_are_replaced_after_reordering() {
+fn links_survive_duplicates_reordering_and_losses() {
     for seed in 0..10 {
         let mut net = Net::new(3, 0, seed);
         net.faults = Faults { lose: 0, duplicate: 300, jitter: 0 };
@@ -387,14 +397,9 @@ fn links_survive_duplicates_and_are_replaced_after_reordering() {
         assert_eq!(committed, 60, "the leader keeps leading");
         let last = net.propose(1, 1)[0];
         net.until("all entries are delivered everywhere", |net| {
-            for number in [2, 3] {
-                // The leader's `Reset` may have been lost. The learner then received nothing more and stepped down.
-                if net.zab(number).leader().is_none() {
-                    net.follow(number, 1);
-                }
-            }
             (1..=3).all(|number| net.zab(number).delivered() == last)
         });
+        assert_eq!((net.server(2).links_lost, net.server(3).links_lost), (0, 0));
     }
 }
 

@@ -1,0 +1,120 @@
+//! The sending half of a repair: which messages can be repeated, and which should be.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
+
+use crate::types::Time;
+
+use super::super::message::Body;
+use super::repair::{MAX_GAPS, Missing};
+use super::{Broken, MAX_BYTES, MAX_MESSAGES};
+
+/// How often a small message is repeated.
+const MAX_REPETITIONS: u32 = 5;
+
+/// A message of more bytes is repeated only once. It may be too large for the network, or just slower than the small ones.
+const SMALL_LEN: usize = 2 << 10;
+
+/// Copies of the newest messages in flight. They share their payloads with the originals.
+#[derive(Clone, Hash, Debug, Default)]
+pub(super) struct Copies {
+    /// The number of the last message that the other end has reported as received.
+    acknowledged: u64,
+    /// The number of the last message without a copy.
+    forgotten: u64,
+    /// All later messages, each with its size.
+    kept: VecDeque<(Body, usize)>,
+    kept_bytes: usize,
+    /// The messages in flight that were asked for.
+    losses: BTreeMap<u64, Loss>,
+    last_mark: u64,
+}
+
+#[derive(Clone, Copy, Hash, Debug)]
+struct Loss {
+    /// When the message was first asked for.
+    since: Time,
+    /// How often it has been missing although it should have arrived.
+    count: u32,
+    /// The mark behind its last repetition.
+    mark: u64,
+}
+
+impl Copies {
+    /// Keeps the next message. Only heartbeats report arrivals, and a fast link carries much in between. So old copies make room.
+    #[inline]
+    pub(super) fn push(&mut self, body: Body, size: usize) {
+        self.kept.push_back((body, size));
+        self.kept_bytes += size;
+        while self.kept_bytes > MAX_BYTES || self.kept.len() > MAX_MESSAGES {
+            self.forget_oldest();
+        }
+    }
+
+    /// Forgets the messages up to `received`, which must have been sent.
+    pub(super) fn acknowledge(&mut self, received: u64) {
+        self.acknowledged = received;
+        for _ in self.forgotten..received {
+            self.forget_oldest();
+        }
+        self.losses.retain(|sequence, _| *sequence > received);
+    }
+
+    fn forget_oldest(&mut self) {
+        if let Some((_, size)) = self.kept.pop_front() {
+            self.kept_bytes -= size;
+            self.forgotten += 1;
+        }
+    }
+
+    /// Returns the messages to repeat, each with its number. If there are any, the [mark](Self::mark) must follow them.
+    ///
+    /// A message without further repetitions breaks the link, but only if it is still asked for after `patience`.
+    pub(super) fn repeat(
+        &mut self,
+        now: Time,
+        patience: Duration,
+        missing: &Missing,
+    ) -> Result<Vec<(u64, Body)>, Broken> {
+        let is_ordered = missing.gaps.iter().flat_map(|(first, last)| [first, last]).is_sorted();
+        if !is_ordered || missing.gaps.len() > MAX_GAPS || missing.mark > self.last_mark {
+            return Err(Broken::Outgoing);
+        }
+        let (first_in_flight, next_mark) = (self.acknowledged + 1, self.last_mark + 1);
+        let mut repeated = Vec::new();
+        for sequence in missing.gaps.iter().flat_map(|(first, last)| first_in_flight.max(*first)..=*last) {
+            let index =
+                sequence.checked_sub(self.forgotten + 1).and_then(|index| usize::try_from(index).ok());
+            let (body, size) = index.and_then(|index| self.kept.get(index)).ok_or(Broken::Outgoing)?;
+            let loss = self.losses.entry(sequence).or_insert(Loss { since: now, count: 0, mark: 0 });
+            if missing.mark < loss.mark {
+                // The repetition may still be on its way.
+                continue;
+            }
+            loss.count = loss.count.saturating_add(1);
+            let repetitions = if *size > SMALL_LEN { 1 } else { MAX_REPETITIONS };
+            if loss.count <= repetitions {
+                loss.mark = next_mark;
+                self.last_mark = next_mark;
+                repeated.push((sequence, body.clone()));
+            } else if loss.since + patience <= now {
+                return Err(Broken::Outgoing);
+            }
+        }
+        Ok(repeated)
+    }
+
+    /// Applies `change` to every stored time.
+    pub(super) fn each_time(&mut self, change: impl FnMut(&mut Time)) {
+        self.losses.values_mut().map(|loss| &mut loss.since).for_each(change);
+    }
+
+    /// Returns the mark behind the last repetition, while a repeated message is in flight.
+    pub(super) fn mark(&self) -> Option<u64> {
+        (!self.losses.is_empty()).then_some(self.last_mark)
+    }
+
+    pub(super) fn has_lost_a_repetition(&self) -> bool {
+        self.losses.values().any(|loss| loss.count > 1)
+    }
+}
