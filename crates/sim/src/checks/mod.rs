@@ -20,6 +20,7 @@ mod queue_items;
 mod reach;
 mod reference;
 mod registers;
+mod repetitions;
 mod sessions;
 mod stream_items;
 mod subtree_items;
@@ -32,6 +33,7 @@ use std::task::Waker;
 use parking_lot::Mutex;
 use strum::VariantArray as _;
 
+use quorate::peer::Message;
 use quorate::types::{Epoch, ServerId, Time};
 
 pub(crate) use cluster::{Cluster, CopyFacts, Ghost, Replacement, ServerEvent, ServerEventKind, ServerView};
@@ -76,6 +78,7 @@ struct CheckerState {
     checks: u64,
     /// The tasks that wait for the next commit.
     waiting: Vec<Waker>,
+    repetitions: repetitions::Repetitions,
 }
 
 /// Which checks apply. Most invariants assume that all servers share one history, which operators can undo. The others are
@@ -135,6 +138,7 @@ impl Checker {
             scope: Scope::All,
             checks: 0,
             waiting: Vec::new(),
+            repetitions: repetitions::Repetitions::default(),
         };
         Self { state: Arc::new(Mutex::new(state)), failed: Arc::default(), coverage: Coverage::new() }
     }
@@ -164,10 +168,20 @@ impl Checker {
         state.invariants.push(invariant);
     }
 
+    /// Handles a message that a server sends, unless a link only repairs itself with it.
+    pub(crate) fn handle_send(&self, at: Time, server: ServerId, to: ServerId, message: &Message) {
+        if let Message::Zab(message) = message
+            && self.state.lock().repetitions.record(server, to, message)
+        {
+            return;
+        }
+        self.handle_event(at, server, &ServerEvent::Sends { to, message });
+    }
+
     /// Handles an event at a server: checks the invariants and updates the [`Cluster`].
     pub(crate) fn handle_event(&self, at: Time, server: ServerId, event: &ServerEvent<'_>) {
         let mut state = self.state.lock();
-        let CheckerState { cluster, invariants, handlers, failure, scope, checks, waiting } = &mut *state;
+        let CheckerState { cluster, invariants, handlers, failure, scope, checks, waiting, .. } = &mut *state;
         if failure.is_some() {
             return;
         }

@@ -87,8 +87,7 @@ impl Monitor for Probe {
             Output::Event(event) => self.note("event", &[], || describe_event(event)),
             Output::Send { to, message, .. } => {
                 self.note("says", &[to.number()], || format!("to S{to}: {}", describe_message(message)));
-                let event = ServerEvent::Sends { to: *to, message };
-                self.checker.handle_event(self.executor.now(), self.server, &event);
+                self.checker.handle_send(self.executor.now(), self.server, *to, message);
             }
             Output::Reply(reply) => {
                 let numbers = [reply.client.number(), reply.tag, reply.zxid.as_u64()];

@@ -13,10 +13,16 @@ pub(super) struct Links {
     informed: BTreeMap<u64, LinkId>,
     /// The last sequence number that a leader received in order on the newest link of each learner.
     received: BTreeMap<u64, (LinkId, u64)>,
+    /// Whether the server has asked for a message or repeated one, in this role. It may then hold messages that are not counted here.
+    has_repaired: bool,
 }
 
 impl Links {
     pub(super) fn send(&mut self, to: u64, message: &ZabMessage) {
+        if quorate::hooks::is_repair(message) {
+            self.has_repaired = true;
+            return;
+        }
         match message.body {
             Body::Join(_) => self.own = Some((message.link, message.sequence)),
             Body::LeaderInfo { .. } => {
@@ -54,7 +60,13 @@ impl Links {
         }
         if zab.role() == ZabRole::Idle {
             self.own = None;
+            self.has_repaired = false;
         }
+    }
+
+    /// Returns whether a follower has sent this numbered message before.
+    pub(super) fn has_sent(&self, message: &ZabMessage) -> bool {
+        self.own.is_some_and(|(link, sent)| link == message.link && (1..=sent).contains(&message.sequence))
     }
 
     /// Returns whether a follower may process messages of this link.
@@ -65,6 +77,9 @@ impl Links {
     /// Returns whether the leader has sent its epoch on this follower's current link, and has received everything on that link
     /// except the messages in flight. `own` is the follower's id, and `next` is the first message in flight.
     pub(super) fn is_complete(&self, own: u64, leader: &Self, next: Option<&ZabMessage>) -> bool {
+        if self.has_repaired || leader.has_repaired {
+            return false;
+        }
         let Some((link, sent)) = self.own else { return false };
         let Some((leader_link, received)) = leader.received.get(&own).copied() else { return false };
         let follows = match next {

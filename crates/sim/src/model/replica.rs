@@ -282,7 +282,9 @@ impl Replicas {
                     self.enqueue(replica, ticket, op);
                 }
                 ZabOutput::Send { to, lane, message } => {
-                    replica.check_message(&message)?;
+                    if !replica.links.has_sent(&message) {
+                        replica.check_message(&message)?;
+                    }
                     replica.links.send(to.number(), &message);
                     step.sends.push((to.number(), lane, self.messages.intern(message)));
                 }

@@ -24,6 +24,7 @@ pub(crate) fn describe_message(message: &Message) -> String {
         Message::Election { notification, .. } => ("Vote", vote(notification)),
         Message::Members { members, .. } => ("Members", members.to_string().replace('\n', ", ")),
         Message::Zab(_) if is_about_health(message) => ("Health", String::new()),
+        Message::Zab(message) if quorate::hooks::is_repair(message) => ("Repair", String::new()),
         Message::Zab(message) => body(&message.body),
     };
     let blank = if summary.is_empty() { "" } else { " " };
