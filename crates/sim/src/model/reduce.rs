@@ -7,8 +7,8 @@ use quorate::zab::{Body, ZabRole};
 use super::replica::Input;
 use super::search::{Model, Violation, get, set};
 use super::zab::{
-    CHANGES, COUNTERS, CRASHES, CUT, Event, FOLLOWS, GHOST, LEADS, LOSSES, PARTITIONS, PROPOSALS, REPEATS,
-    SPURIOUS_TIMEOUTS, TICKS, ZabModel,
+    CHANGES, COUNTERS, CRASHES, CUT, Event, FOLLOWS, GHOST, LEADS, LOSSES, OVERTAKINGS, PARTITIONS,
+    PROPOSALS, REPEATS, SPURIOUS_TIMEOUTS, TICKS, ZabModel,
 };
 
 impl ZabModel<'_> {
@@ -139,7 +139,8 @@ impl ZabModel<'_> {
     /// all events of other servers, because servers share only queues, and sender and receiver use opposite ends of a queue. No cycle
     /// consists of such events only: each consumes a write or a message from a leader, and followers do not send to each other.
     pub(super) fn persistent_set(&mut self, state: &[u32]) -> Option<Vec<Event>> {
-        let spent = [CUT, CRASHES, PARTITIONS, SPURIOUS_TIMEOUTS, TICKS, LOSSES, REPEATS, CHANGES];
+        let spent =
+            [CUT, CRASHES, PARTITIONS, SPURIOUS_TIMEOUTS, TICKS, LOSSES, REPEATS, OVERTAKINGS, CHANGES];
         if spent.into_iter().any(|counter| self.counter(state, counter) > 0) {
             return None;
         }

@@ -28,7 +28,7 @@ impl ZabBounds {
     /// - *RecoveryEnds*: from every state, once all faults end and the voter with the most recent history is elected, all servers reach one history and
     ///   the same voters, and no change of the voters is left incomplete.
     pub fn check(&self) -> ModelReport {
-        let mut model = ZabModel::new(self);
+        let mut model = ZabModel::new(self, 0);
         search(&mut model, self.limit)
     }
 }
@@ -43,6 +43,8 @@ pub(super) enum Event {
     Duplicate(usize),
     /// The next message is lost.
     Lose(usize),
+    /// The message at a later position of a channel arrives.
+    Overtake(usize, usize),
     /// A server is cut off from all others.
     Cut(usize),
     Heal,
@@ -51,6 +53,8 @@ pub(super) enum Event {
 /// The model of ZAB: the servers, the network, and the history variables (`Ghost`), which exist only to check properties.
 pub(super) struct ZabModel<'a> {
     bounds: &'a ZabBounds,
+    /// How many messages may arrive before earlier ones of their lane.
+    overtakings: u32,
     pub(super) replicas: Replicas,
     ghosts: Interner<Ghost>,
     pub(super) queues: Interner<Vec<u32>>,
@@ -72,19 +76,21 @@ pub(super) const TICKS: usize = 8;
 pub(super) const LOSSES: usize = 9;
 pub(super) const REPEATS: usize = 10;
 pub(super) const CHANGES: usize = 11;
-pub(super) const COUNTERS: usize = 12;
+pub(super) const OVERTAKINGS: usize = 12;
+pub(super) const COUNTERS: usize = 13;
 
 /// The id of the empty queue, which is interned first.
 const NO_MESSAGES: u32 = 0;
 
 impl<'a> ZabModel<'a> {
-    pub(super) fn new(bounds: &'a ZabBounds) -> Self {
+    pub(super) fn new(bounds: &'a ZabBounds, overtakings: u32) -> Self {
         let servers = 1..=bounds.servers;
         let pairs = servers.clone().flat_map(|from| servers.clone().map(move |to| (from, to)));
         let channels = pairs.filter(|(from, to)| from != to);
         let channels = channels.flat_map(|(from, to)| [(from, to, Lane::Urgent), (from, to, Lane::Bulk)]);
         Self {
             bounds,
+            overtakings,
             replicas: Replicas::new(
                 bounds.servers,
                 VoterLists::new(&bounds.voters, &bounds.new_voters),
@@ -279,6 +285,7 @@ impl Model for ZabModel<'_> {
         state.extend([self.ghosts.intern(Ghost::default()), 0, bounds.leads, bounds.follows]);
         state.extend([bounds.proposals, bounds.crashes, bounds.partitions, bounds.spurious_timeouts]);
         state.extend([bounds.ticks, bounds.losses, bounds.repeats, u32::from(!bounds.new_voters.is_empty())]);
+        state.push(self.overtakings);
         state.resize(state.len() + self.channels.len(), empty);
         for server in 0..self.servers() {
             self.step(&mut state, server, Input::Boot)?;
@@ -361,6 +368,11 @@ impl Model for ZabModel<'_> {
             if has(LOSSES) {
                 into.push(Event::Lose(channel));
             }
+            if has(OVERTAKINGS) {
+                into.extend(
+                    (1..self.queue(state, channel).len()).map(|position| Event::Overtake(channel, position)),
+                );
+            }
         }
     }
 
@@ -395,6 +407,14 @@ impl Model for ZabModel<'_> {
                 let mut queue = self.queue(state, channel);
                 queue.remove(0);
                 self.set_queue(&mut next, channel, queue);
+            }
+            Event::Overtake(channel, position) => {
+                self.spend(&mut next, OVERTAKINGS);
+                let mut queue = self.queue(state, channel);
+                let message = queue.remove(position);
+                queue.insert(0, message);
+                self.set_queue(&mut next, channel, queue);
+                self.arrive(&mut next, channel, false)?;
             }
             Event::Cut(server) => {
                 let sid = server as u32 + 1;
@@ -506,6 +526,9 @@ impl Model for ZabModel<'_> {
             Event::Arrive(channel) => format!("message arrives {}", message(channel)),
             Event::Duplicate(channel) => format!("copy of a message arrives {}", message(channel)),
             Event::Lose(channel) => format!("message is lost {}", message(channel)),
+            Event::Overtake(channel, position) => {
+                format!("message {position} behind this one arrives {}", message(channel))
+            }
             Event::Cut(server) => format!("S{} is cut off", server + 1),
             Event::Heal => "all servers are connected again".to_owned(),
         }
@@ -523,6 +546,27 @@ impl ZabModel<'_> {
             if self.channels.get(channel).is_some_and(|(from, to, _)| lost(*from, *to)) {
                 self.set_queue(state, channel, Vec::new());
             }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn zab_is_correct_with_reordered_repeated_and_lost_messages() {
+        let pair = ZabBounds { proposals: 1, follows: 1, ..ZabBounds::new(3) };
+        for (bounds, overtakings) in [
+            (ZabBounds { follows: 2, ..pair.clone() }, 1),
+            (ZabBounds { proposals: 2, repeats: 1, ..pair.clone() }, 2),
+            (ZabBounds { losses: 1, ticks: 1, ..pair.clone() }, 1),
+            (ZabBounds { leads: 2, follows: 2, repeats: 1, ..pair.clone() }, 1),
+            (ZabBounds { crashes: 1, follows: 2, repeats: 1, ..ZabBounds::new(2) }, 1),
+        ] {
+            let report = search(&mut ZabModel::new(&bounds, overtakings), 1_000_000);
+            assert!(report.complete && report.violation.is_none(), "{bounds:?}: {report:?}");
+            assert!(report.states > bounds.check().states, "{bounds:?}: nothing was reordered");
         }
     }
 }
