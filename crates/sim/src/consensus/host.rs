@@ -24,7 +24,7 @@ use quorate::types::{SeededRng, ServerId, Time, Zxid};
 use crate::checks::ServerEvent;
 use crate::machine::SimStorage;
 use crate::report::wording::describe_message;
-use crate::{Actor, Failure, SimClock, SimTransport, World};
+use crate::{Actor, CoveragePoint, Failure, SimClock, SimTransport, World};
 
 /// For each server, when it proposed the last of its own entries that it has delivered.
 pub(super) type Progress = Arc<Mutex<BTreeMap<ServerId, Time>>>;
@@ -150,7 +150,7 @@ impl Process {
                 let message = &quorate::hooks::as_peer_message(message);
                 let text = || format!("to S{to}: {}", describe_message(message));
                 self.world.note(Actor::Server(server), "says", &[to.number()], text);
-                self.world.inner().checker().handle_event(now, server, &ServerEvent::Sends { to, message });
+                self.world.inner().checker().handle_send(now, server, to, message);
                 self.transport.send(to, lane, frame);
             }
             ConsensusOutput::Store(task) => {
@@ -176,7 +176,11 @@ impl Process {
                     (codec::decode(&state).map_err(|error| self.stopped(&error))?, zxid);
             }
             ConsensusOutput::Serving { .. } => memory.is_serving = true,
-            ConsensusOutput::NotServing => (memory.is_serving, memory.follows) = (false, false),
+            ConsensusOutput::NotServing => {
+                memory.is_serving = false;
+                memory.follows = false;
+                self.world.inner().coverage.sometimes(CoveragePoint::StopsServing);
+            }
             ConsensusOutput::Halt(error) => return Err(self.stopped(&error)),
             _ => {}
         }

@@ -11,27 +11,43 @@ use futures::channel::mpsc;
 use parking_lot::Mutex;
 
 use quorate::consensus::{ConsensusConfig, ConsensusInput};
-use quorate::types::{SeededRng, ServerId, Time, VoterList};
+use quorate::types::{SeededRng, ServerId, VoterList};
 
 use self::host::{Process, Progress};
 use crate::checks::ServerEvent;
 use crate::machine::{Machine, SimStorage};
 use crate::search::draw_config;
-use crate::{Actor, Failure, Impairment, LinkFaults, Rate, Swarm, SwarmReport, World, WorldConfig};
+use crate::{
+    Actor, CoveragePoint, Failure, Impairment, LinkFaults, Rate, Swarm, SwarmReport, World, WorldConfig,
+};
 
 /// How long the healed servers may take, in virtual time.
 const RECOVERY_LIMIT: Duration = Duration::from_secs(60);
+
+/// How long servers must work on a faulty network before any other fault.
+const STEADY_TIME: Duration = Duration::from_secs(3);
 
 impl Swarm {
     /// Runs the world of bare `Consensus` servers that this seed draws. Of the swarm's fields, `keep` and `fault_duration` apply.
     #[must_use]
     pub fn run_consensus(&self, seed: u64) -> SwarmReport {
+        self.run_consensus_on(seed, LinkFaults::default())
+    }
+
+    /// Like [`run_consensus`](Self::run_consensus), with faults of all links that are never healed. Only for quorate's own soak.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn run_consensus_on(&self, seed: u64, links: LinkFaults) -> SwarmReport {
         let drawn = draw_config(&mut SeededRng::seed_from_u64(seed ^ 0x436f_6e73_656e_7375));
         let world =
             World::with(seed, WorldConfig { voters: 0, observers: 0, keep: self.keep, ..drawn.clone() });
         let servers = (drawn.voters, drawn.observers);
-        let report =
-            SwarmReport::of_story(&world, servers, Servers::new(&world, servers).run(self.fault_duration));
+        let story = async {
+            if let Err(failure) = Servers::new(&world, servers).run(links, self.fault_duration).await {
+                world.inner().checker().fail(failure);
+            }
+        };
+        let report = SwarmReport::of_story(&world, servers, story);
         world.end();
         report
     }
@@ -69,32 +85,55 @@ impl Servers {
         }
     }
 
-    async fn run(mut self, fault_duration: Duration) {
+    async fn run(mut self, links: LinkFaults, fault_duration: Duration) -> Result<(), Failure> {
         let (world, all): (_, Vec<_>) = (self.world.clone(), self.machines.keys().copied().collect());
         all.iter().for_each(|server| self.start(*server));
+        if links != LinkFaults::default() {
+            self.demand_service_with(links).await?;
+        }
+        let end = world.now() + fault_duration;
         let longest_pause = 100 << self.rng.below(5);
-        while world.now() < Time::ZERO + fault_duration {
+        while world.now() < end {
             world.sleep(Duration::from_millis(self.rng.below(longest_pause))).await;
             self.inject_fault().await;
         }
-        world.network().set_all_faults(LinkFaults::default());
+        world.network().set_all_faults(links);
         for server in &all {
             all.iter().for_each(|other| world.network().repair(*server, *other));
             world.inner().executor().resume(Actor::Server(*server));
             self.start(*server);
         }
-        let healed = world.now();
-        while let Some(late) = all.iter().find(|server| self.progress.lock().get(server) < Some(&healed)) {
-            if world.now() > healed + RECOVERY_LIMIT {
-                let what = format!("S{late} has delivered no proposal of its own since the faults ended");
-                return world.inner().checker().fail(Failure::Violated {
-                    at: world.now(),
-                    invariant: "Recovers",
-                    what,
-                });
+        self.demand_progress().await
+    }
+
+    /// Demands that the ensemble forms and works with these links. If they lose nothing, no server may stop serving.
+    async fn demand_service_with(&self, links: LinkFaults) -> Result<(), Failure> {
+        let world = &self.world;
+        world.network().set_all_faults(links);
+        self.demand_progress().await?;
+        let before = world.hits(CoveragePoint::StopsServing);
+        world.sleep(STEADY_TIME).await;
+        self.demand_progress().await?;
+        if links.drop == Rate::NEVER && world.hits(CoveragePoint::StopsServing) > before {
+            let what = format!("a server stopped serving, with {:?}", links.latency);
+            return Err(Failure::Violated { at: world.now(), invariant: "NobodyIsInterrupted", what });
+        }
+        Ok(())
+    }
+
+    /// Waits until each server has delivered a new proposal of its own.
+    async fn demand_progress(&self) -> Result<(), Failure> {
+        let (world, began) = (&self.world, self.world.now());
+        while let Some(late) =
+            self.machines.keys().find(|server| self.progress.lock().get(server) < Some(&began))
+        {
+            if world.now() > began + RECOVERY_LIMIT {
+                let what = format!("S{late} has delivered no proposal of its own since {began}");
+                return Err(Failure::Violated { at: world.now(), invariant: "Recovers", what });
             }
             world.sleep(Duration::from_millis(100)).await;
         }
+        Ok(())
     }
 
     async fn inject_fault(&mut self) {

@@ -4,6 +4,7 @@
 mod evidence;
 mod files;
 mod links;
+mod networks;
 mod options;
 mod replays;
 mod story;
@@ -52,8 +53,9 @@ fn main() -> ExitCode {
                     if options.seeds.is_some_and(|seeds| index >= seeds) {
                         break;
                     }
-                    let case =
-                        planned.clone().unwrap_or_else(|| replays::add(swarm.case(options.first + index)));
+                    let case = planned
+                        .clone()
+                        .unwrap_or_else(|| replays::add(networks::add(swarm.case(options.first + index))));
                     if options.stress.is_some() && case.stress != options.stress {
                         continue;
                     }

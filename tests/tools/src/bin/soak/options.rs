@@ -32,6 +32,8 @@ enum Worlds {
     Consensus,
     /// Give single links lasting faults, and check that a majority serves; has no cases and no pages
     Links,
+    /// Reorder all frames and lose some, and check that every server serves; has no cases and no pages
+    Networks,
     /// Damage one file of a stopped server, and check that no write is lost in silence; has no cases and no pages
     Files,
 }
@@ -127,8 +129,9 @@ impl Options {
             Worlds::Replicas => Some(("replicas", Swarm::run_replicas)),
             Worlds::Operations => Some(("operations", Swarm::run_operations)),
             Worlds::Machines => Some(("machines", Swarm::run_rollout)),
-            Worlds::Consensus => Some(("consensus", Swarm::run_consensus)),
+            Worlds::Consensus => Some(("consensus", super::networks::run_consensus)),
             Worlds::Links => Some(("links", super::links::run)),
+            Worlds::Networks => Some(("networks", super::networks::run)),
             Worlds::Files => Some(("files", super::files::run)),
         }
     }
