@@ -11,7 +11,7 @@ use super::super::view::View;
 use super::Health;
 use super::contact::Contact;
 use super::link::Grade;
-use super::message::{DOUBTFUL, Links, State};
+use super::message::{Links, State};
 
 /// A follower is faster if the leader's round trip to a quorum takes this many times as long, and `MARGIN` longer still.
 const FACTOR: u32 = 4;
@@ -166,11 +166,8 @@ impl Health {
         // A leader's load would move to its successor.
         let is_busy = view.is_busy || self.lateness.saturating_mul(WAITS) > commit_delay(view, own);
         let is_faster = is_far_slower(own, other) && !is_busy;
-        let is_clean = |member| other.get(member).is_some_and(|delay| *delay < DOUBTFUL);
-        let is_gain = |member| {
-            !own.contains_key(member) && is_clean(member) && self.would_gain(view, now, *member, other)
-        };
-        let reaches_more = own.keys().all(is_clean) && other.keys().any(is_gain);
+        let is_gain = |member| !own.contains_key(member) && self.would_gain(view, now, *member, other);
+        let reaches_more = other.keys().any(is_gain);
         let advantages = [(reaches_more, Advantage::Reach), (is_faster, Advantage::Speed)];
         advantages.into_iter().filter_map(move |(has, advantage)| (has && is_no_worse).then_some(advantage))
     }
@@ -181,7 +178,7 @@ impl Health {
         // A lossy link may be bad luck. And the follower has sent only empty probes to a member that misses large entries.
         let is_cut_off = contact.grade(now) == Grade::Down && !contact.link.loses_large_frames();
         // TCP turns lost packets into delay. Such a link is far slower than the way through this leader used to be.
-        let delay = |server| links.get(&server).copied().unwrap_or(DOUBTFUL);
+        let delay = |server| links.get(&server).copied().unwrap_or(Duration::MAX);
         let detour = delay(view.server).saturating_add(contact.distance);
         is_cut_off && delay(member) <= detour.saturating_mul(FACTOR).saturating_add(MARGIN)
     }

@@ -20,10 +20,8 @@ use super::link::{Grade, Probe};
 
 const LINK: LinkId = LinkId { incarnation: 0, number: 0 };
 
-/// The delay that is reported for a link which is neither bad nor clean. No measured delay is that long.
-pub(super) const DOUBTFUL: Duration = Duration::from_secs(240);
-
-/// The members to which a server has links that are not bad, each with the usual delay of a round trip, or [`DOUBTFUL`].
+/// The members to which a server has links that are not bad, each with the usual delay of a round trip.
+/// 0.1.5 reports 240 s for a link with a single loss.
 pub(super) type Links = BTreeMap<ServerId, Duration>;
 
 /// A message about health. It may be lost, late or wrong. A receiver ignores a variant that it does not know.

@@ -1,11 +1,11 @@
 //! What a server reports to the others, and what their reports show about the leadership.
 
-use crate::types::{Now, ServerId, Time};
+use crate::types::{Now, ServerId};
 
 use super::super::Role;
 use super::super::view::{Phase, View};
 use super::link::Grade;
-use super::message::{DOUBTFUL, HealthMessage, Links, Measure, Report, State};
+use super::message::{HealthMessage, Measure, Report, State};
 use super::{Advice, Health};
 
 impl Health {
@@ -29,7 +29,7 @@ impl Health {
             loses_frames: contact.is_some_and(|contact| contact.link.loses_large_frames()),
             may_lead: view.has_vote() && !self.failures.is_cooling_down(now.time),
             links: (view.role == Role::Following && view.leader == Some(to))
-                .then(|| self.reported_links(view, now.time)),
+                .then(|| self.links(view, now.time)),
             measure: Some(Measure {
                 received: link.map_or(0, |link| link.received()),
                 link: link.map_or(Grade::Clean, |link| link.grade(now.time)),
@@ -37,14 +37,6 @@ impl Health {
             }),
         };
         Some(Advice::Send { to, message: HealthMessage::Report(report) })
-    }
-
-    /// Returns the [links](Self::links), with a mark on those that are not clean.
-    fn reported_links(&self, view: &View<'_>, now: Time) -> Links {
-        let mut links = self.links(view, now);
-        let doubtful = self.contacts.iter().filter(|(_, contact)| contact.grade(now) == Grade::Doubtful);
-        links.extend(doubtful.map(|(member, _)| (*member, DOUBTFUL)));
-        links
     }
 }
 

@@ -248,16 +248,14 @@ fn voter_with_bad_links_makes_no_bid() {
 }
 
 #[test]
-fn leader_gives_way_only_to_clean_links() {
+fn leader_gives_way_despite_a_short_interruption_of_another_link() {
     check(async |world| {
         let [leader, one, other] = roles(world).await;
         leader.partition(&one);
         world.sleep(SECOND / 2).await;
         leader.rejoin();
         leader.partition(&other);
-        world.sleep(20 * SECOND).await;
-        assert!(world.counters().epochs == 1, "the leader has given way to a link with a recent loss");
-        world.sleep(15 * SECOND).await;
+        world.sleep(5 * SECOND).await;
         assert_eq!(world.leader().await.id(), one.id());
     });
 }

@@ -1,7 +1,6 @@
 //! The rules of `docs/internals/health.md`, without a network. Rule 1 lives in ZAB, and rule 8 in the peer.
 
 use super::super::link::Grade::{Clean, Doubtful, Down, Lossy};
-use super::super::message::DOUBTFUL;
 use super::*;
 use crate::consensus::EnsembleProblem;
 use crate::consensus::view::tests::{CONFIG, ENSEMBLE, Learners, S1, S2, S3};
@@ -243,11 +242,9 @@ fn voter_that_was_needed_leads_despite_lossy_links_until_its_cool_down_ends() {
 // Rule 5: a leader gives way to a clearly better voter.
 
 #[test]
-fn leader_gives_way_for_reach_only_if_the_further_link_is_clean_and_fast() {
+fn leader_gives_way_for_reach_only_if_the_further_link_is_fast() {
     let slow = Duration::from_millis(500);
-    for (gives_way, to_3, checks) in
-        [(true, FAST, Some(4)), (true, DOUBTFUL, None), (true, slow, None), (false, FAST, None)]
-    {
+    for (gives_way, to_3, checks) in [(true, FAST, Some(4)), (true, slow, None), (false, FAST, None)] {
         let mut server = Server::new(View::leading());
         server.health.gives_way = gives_way;
         let receive = |server: &mut Server| {
