@@ -19,6 +19,7 @@ mod founding;
 mod health;
 mod io;
 mod loading;
+mod logging;
 mod persist_queue;
 mod problem;
 mod protocol;
@@ -68,6 +69,8 @@ pub use storage_task::{StorageDone, StorageTask};
 ///
 /// The network may lose, repeat, delay and reorder messages, but must name their true sender. Heartbeats are outputs too, so the
 /// host must not block for longer than a fraction of the [`sync_timeout`](ConsensusConfig::sync_timeout).
+///
+/// It logs with `tracing` why a role has ended, why a link was reset, and which voters an election waits for.
 ///
 /// # Changing the servers
 ///

@@ -10,6 +10,7 @@ use crate::zab::{ForwardError, MAX_PAYLOAD_LEN, ZabOutput};
 
 use super::health::is_about_health;
 use super::io::Content;
+use super::logging::Logger;
 use super::protocol::{Fatal, Notice, Notices, Protocol};
 use super::snapshots::Snapshots;
 use super::{
@@ -23,6 +24,7 @@ type Outputs = VecDeque<ConsensusOutput>;
 pub(super) struct Running {
     pub(super) protocol: Protocol,
     notices: Notices,
+    logger: Logger,
     server: ServerId,
     now: Now,
     snapshots: Snapshots,
@@ -47,6 +49,7 @@ impl Running {
         Self {
             protocol,
             notices: Notices::default(),
+            logger: Logger::new(config.server),
             server: config.server,
             now,
             snapshots: Snapshots::new(config.snapshot_every, replayed),
@@ -112,6 +115,7 @@ impl Running {
         self.now = now;
         self.protocol.handle_timeout(now.time, &mut self.notices);
         self.protocol.probe_absent_servers(now.time, &mut self.notices);
+        self.logger.missing_voters(self.protocol.missing_voters());
     }
 
     pub(super) fn poll_timeout(&self) -> Option<Time> {
@@ -165,7 +169,7 @@ impl Running {
                 outputs.push_back(ConsensusOutput::Send { to, lane, message });
             }
             Notice::Elected { .. } => self.snapshots.forget_transfer(),
-            _ => {}
+            other => self.logger.notice(&other),
         }
     }
 
@@ -211,10 +215,8 @@ impl Running {
                     None => self.protocol.find_leader(now, reason, &mut self.notices),
                 }
             }
-            ZabOutput::Replied { .. }
-            | ZabOutput::RepliedUrgent { .. }
-            | ZabOutput::Confirmed(_)
-            | ZabOutput::Event(_) => {}
+            ZabOutput::Replied { .. } | ZabOutput::RepliedUrgent { .. } | ZabOutput::Confirmed(_) => {}
+            ZabOutput::Event(event) => self.logger.event(&event),
         }
         Ok(())
     }

@@ -8,6 +8,7 @@ use futures::FutureExt as _;
 use super::*;
 use crate::codec;
 use crate::storage::{MemoryStorage, Storage as _, perform};
+use crate::transport::captured_log::CapturedLog;
 use crate::types::{SeededRng, WallTime, Zxid};
 
 struct Host {
@@ -376,4 +377,18 @@ fn server_whose_storage_contradicts_itself_does_not_lead() {
     let end = net.now + Duration::from_secs(10);
     net.run_until("ten seconds", |net| net.now > end || net.leader().is_some());
     assert_eq!(net.leader(), None);
+}
+
+#[test]
+fn log_gives_the_reasons_for_a_lost_link_and_for_not_serving() {
+    let mut net = Net::new(1, 3, 3);
+    net.commit(sid(1));
+    let (log, leader) = (CapturedLog::start(), net.leader().unwrap());
+    for other in (1..=3).map(sid).filter(|other| *other != leader) {
+        net.crash(other);
+        (0..5_000).for_each(|_| net.step());
+    }
+    for reason in ["the learner is silent", "the quorum was lost", "too few voters"] {
+        assert_eq!(log.lines_with(reason), 1, "{reason}");
+    }
 }

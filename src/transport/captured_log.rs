@@ -34,6 +34,12 @@ impl CapturedLog {
         LINES.with_borrow(|lines| lines.iter().flatten().filter(is_match).count())
     }
 
+    /// Returns the number of lines whose message contains `text`.
+    pub(crate) fn lines_with(&self, text: &str) -> usize {
+        LINES
+            .with_borrow(|lines| lines.iter().flatten().filter(|(_, message)| message.contains(text)).count())
+    }
+
     /// Returns the number of all lines.
     pub(crate) fn count(&self) -> usize {
         LINES.with_borrow(|lines| lines.iter().flatten().count())

@@ -64,9 +64,10 @@ const IMPURE: &[&str] = &[
     "tracing::",
 ];
 
-/// The one exception: the tree counts its work in an atomic, so that several threads can read it at once. Within a step, that is an
-/// ordinary counter.
-const COUNTER: (&str, &str) = ("tree/slab.rs", "std::sync::atomic");
+/// The tree counts its work in an atomic, so that several threads can read it at once. Within a step, that is an ordinary counter.
+/// And a `Consensus` has no driver that could log for it.
+const EXCEPTIONS: [(&str, &str); 2] =
+    [("tree/slab.rs", "std::sync::atomic"), ("consensus/logging.rs", "tracing::")];
 
 fn sources(module: &str) -> Vec<PathBuf> {
     let src = root().join("src");
@@ -157,8 +158,9 @@ fn core_is_pure() {
             let text = fs::read_to_string(&path).unwrap();
             let code = text.split("#[cfg(test)]\nmod tests {").next().unwrap();
             for (number, line) in code_lines(code) {
-                for impure in IMPURE.iter().filter(|text| !(path.ends_with(COUNTER.0) && **text == COUNTER.1))
-                {
+                for impure in IMPURE.iter().filter(|text| {
+                    !EXCEPTIONS.iter().any(|(file, allowed)| path.ends_with(file) && *text == allowed)
+                }) {
                     assert!(
                         !line.contains(impure),
                         "{}:{}: the core must not use {impure}: {line}",
