@@ -4,7 +4,9 @@ use std::time::Duration;
 
 use quorate::client::{Client, ClientOptions};
 use quorate::peer::{EnsembleProblem, Timing};
-use quorate_sim::{Fault, Impairment, Latency, LinkFaults, Rate, SimServer, World, WorldConfig};
+use quorate_sim::{
+    CoveragePoint, Fault, Impairment, Latency, LinkFaults, Rate, SimServer, World, WorldConfig,
+};
 
 const SEEDS: std::ops::Range<u64> = 0..5;
 
@@ -183,6 +185,47 @@ fn lost_frame_costs_no_tick_if_another_frame_follows() {
         scene.leader.rejoin();
         assert!(scene.write().await < ms(200));
     });
+}
+
+#[test]
+fn reordered_and_lost_frames_interrupt_no_server() {
+    let latency = Latency { min: ms(1), spread: ms(9), tail: Rate::NEVER };
+    let reordering = LinkFaults { latency, reorder: Rate::ALWAYS, ..LinkFaults::default() };
+    for (links, limit) in [(reordering, ms(50)), (lossy(1), ms(350))] {
+        Scene::run(1, &embedded(3), async |scene| {
+            scene.world.network().set_all_faults(links);
+            for _ in 0..300 {
+                assert!(scene.write().await < limit, "{links:?}");
+            }
+            assert!(scene.world.counters().coverage.contains(&(CoveragePoint::StopsServing, 0)), "{links:?}");
+        });
+    }
+}
+
+#[test]
+fn lost_frames_of_a_megabyte_are_named_within_seconds() {
+    for (seed, is_from_leader) in SEEDS.flat_map(|seed| [(seed, true), (seed, false)]) {
+        Scene::run(seed, &embedded(3), async |scene| {
+            scene.on_links_of_leader(|leader, other| {
+                let (from, to) = if is_from_leader { (leader, other) } else { (other, leader) };
+                Fault::Impair(from, to, Impairment::LosesAbove(1_400))
+            });
+            let began = scene.world.now();
+            let _write = scene.world.spawn(scene.client.set("/", vec![0; 1_000_000]).into_future());
+            while !scene
+                .problems()
+                .await
+                .iter()
+                .any(|it| matches!(it, EnsembleProblem::LargeFramesLost { .. }))
+            {
+                assert!(
+                    scene.world.now() < began + ms(7_000),
+                    "seed {seed}, from the leader: {is_from_leader}"
+                );
+                scene.world.sleep(ms(50)).await;
+            }
+        });
+    }
 }
 
 #[test]
