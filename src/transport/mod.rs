@@ -102,10 +102,9 @@ pub use self::queue::{FrameQueue, QueueLimit};
 /// 6. Frames of every length are carried, up to 16 MiB and a header. For a network with small messages, use [`Fragmenting`].
 /// 7. A server is reached again after it has restarted, and after [`set_peers`](Self::set_peers) has added it.
 ///
-/// Frames may be lost, duplicated, delayed and reordered without harm to safety, but each such fault costs speed: the two
-/// servers reset their link whenever a frame is missing or arrives out of order within its lane. In one measurement, the
-/// throughput of three servers fell from 1,130 writes a second to 680 when 1 % of the frames were lost, and to 200 when 10 %
-/// arrived up to 20 ms late. So keep the order within a lane.
+/// Frames may be lost, duplicated, delayed and reordered. The servers hold early frames, and repeat lost ones. A loss costs a
+/// round trip, or a heartbeat if no other frame follows. A frame that is overtaken within its lane is usually sent again, so a
+/// transport that keeps the order is faster. `docs/reference/limits.md` lists the faults that still reset a link.
 ///
 /// Each `frame` value holds exactly one frame in the format of [`codec`](crate::codec). A frame contains its own length, so a
 /// stream needs no other framing. Only one task at a time calls `recv`.
