@@ -11,7 +11,7 @@ use futures::future::{Either, select};
 
 use super::BackupError;
 
-use crate::node::{Clock as _, SystemClock, entropy};
+use crate::node::{Clock, SystemClock, entropy};
 use crate::storage::fs::{File, FileSystem, OsFileSystem};
 use crate::types::WallTime;
 
@@ -64,6 +64,30 @@ pub(super) fn now() -> io::Result<WallTime> {
         return Ok(host.clock()?.now().wall);
     }
     Ok(SystemClock::new()?.now().wall)
+}
+
+/// The thread that waits for the disk.
+#[derive(Clone, Copy)]
+pub(crate) enum DiskThread {
+    Dedicated,
+    /// Virtual time would pass while the caller waits for another thread.
+    Caller,
+}
+
+impl DiskThread {
+    pub(crate) fn for_clock(clock: &dyn Clock) -> Self {
+        if clock.is_virtual() { Self::Caller } else { Self::Dedicated }
+    }
+
+    pub(super) async fn run<T: Send + 'static>(
+        self,
+        work: impl Future<Output = Result<T, BackupError>> + Send + 'static,
+    ) -> Result<T, BackupError> {
+        match self {
+            Self::Dedicated => off_the_executor(work).await,
+            Self::Caller => work.await,
+        }
+    }
 }
 
 /// Runs work that waits for the disk. It gets a thread of its own, except on a simulated host. If the caller stops waiting, the

@@ -7,8 +7,9 @@ use bytes::{Bytes, BytesMut};
 use futures::stream::{self, BoxStream};
 use futures::{Stream, StreamExt as _};
 
+use super::disk::DiskThread;
 use super::record::{Record, encode, magic};
-use super::{BackupError, BackupFacts, BackupFile, disk};
+use super::{BackupError, BackupFacts, BackupFile};
 
 use crate::node::{Node, StateReader};
 
@@ -21,6 +22,7 @@ use crate::node::{Node, StateReader};
 pub struct Backup {
     facts: BackupFacts,
     bytes: BoxStream<'static, Result<Bytes, BackupError>>,
+    thread: DiskThread,
 }
 
 impl Node {
@@ -48,7 +50,8 @@ impl Node {
             version: env!("CARGO_PKG_VERSION").to_owned(),
         };
         let start = (self.clone(), NextPart::Facts(facts.clone(), state.reader));
-        Ok(Backup { facts, bytes: stream::try_unfold(start, encode_next).boxed() })
+        let thread = DiskThread::for_clock(&*self.clock());
+        Ok(Backup { facts, bytes: stream::try_unfold(start, encode_next).boxed(), thread })
     }
 }
 
@@ -68,7 +71,7 @@ impl Backup {
     /// Returns an error if the server cannot supply the data, or if the file cannot be written or verified. An older file
     /// of this name is unchanged, unless only the final sync of the directory failed.
     pub async fn save(self, file: impl Into<PathBuf>) -> Result<BackupFacts, BackupError> {
-        disk::off_the_executor(self.write_to(file.into())).await
+        self.thread.run(self.write_to(file.into())).await
     }
 
     async fn write_to(mut self, file: PathBuf) -> Result<BackupFacts, BackupError> {

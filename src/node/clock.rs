@@ -38,6 +38,14 @@ pub trait Clock: Send + Sync {
 
     /// Waits until the deadline. The future may be polled by any executor, and by a task other than the one that created it.
     fn sleep_until(&self, deadline: Time) -> Sleep;
+
+    /// Returns whether a simulator or a test advances this time. By default it does not. The answer must never change.
+    ///
+    /// Virtual time does not wait for other threads. So a node with such a clock clones and encodes its machines in its own future,
+    /// and saves a backup in that of its caller. The same seeds and inputs then repeat a run.
+    fn is_virtual(&self) -> bool {
+        false
+    }
 }
 
 /// The system's clocks, and one thread that wakes sleeping tasks. Works with any async runtime, and without one.

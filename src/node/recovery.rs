@@ -98,7 +98,8 @@ async fn load(
 ) -> Result<Peer, NodeError> {
     if !config.machines.is_empty() {
         config.machines = storage.skipped().await?.into_iter().fold(config.machines, Machines::skipping);
-        let executable = if config.machines.is_simulated { Some(0) } else { executable::hash() };
+        let is_simulated = config.machines.is_simulated || clock.is_virtual();
+        let executable = if is_simulated { Some(0) } else { executable::hash() };
         executable.into_iter().for_each(|hash| config.machines.identify(hash));
         let clock = Arc::clone(clock);
         config.machines.set_stopwatch(move || clock.now().time);

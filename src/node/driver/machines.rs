@@ -12,7 +12,7 @@ use super::{Completion, Driver};
 use crate::machine::{MachineStatus, MachineTask, MachineTaskDone, QueryTime};
 use crate::types::{Now, Time};
 
-/// How long a task takes in the simulator.
+/// How long a task takes in a simulator.
 const SIMULATED_TASK: Duration = Duration::from_millis(30);
 
 /// The shortest time between two checks of the machines.
@@ -33,7 +33,7 @@ impl Driver {
             && !self.shutdown.has_begun()
         {
             any = true;
-            let is_simulated = self.shared.config.peer.machines.is_simulated;
+            let is_simulated = self.shared.config.peer.machines.is_simulated || self.clock.is_virtual();
             let pause = is_simulated.then(|| self.clock.sleep_until(now.time + SIMULATED_TASK));
             self.calls.start_without_timeout(async move {
                 let done = match pause {

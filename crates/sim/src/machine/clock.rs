@@ -95,6 +95,10 @@ impl Clock for SimClock {
     fn sleep_until(&self, deadline: Time) -> quorate::node::Sleep {
         Box::pin(Self::sleep_until(self, deadline))
     }
+
+    fn is_virtual(&self) -> bool {
+        true
+    }
 }
 
 impl fmt::Debug for SimClock {
