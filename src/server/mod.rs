@@ -22,6 +22,7 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
 
 use self::closing::Closing;
 use self::replicas::Replica;
@@ -76,6 +77,8 @@ pub struct Server {
     shared_session: SharedSession,
     /// Set once the server has released its directory and its port.
     ended: watch::Receiver<Option<StopReason>>,
+    /// Cancelled after that. It wakes its tasks in a repeatable order, and the channel in a random one.
+    has_ended: CancellationToken,
     dir: PathBuf,
     closing: Closing,
     platform: Arc<dyn Platform>,
@@ -184,6 +187,7 @@ impl Server {
 
     /// Waits until the server has stopped, and returns why. Then its directory can be opened again.
     pub async fn stopped(&self) -> StopReason {
+        self.has_ended.cancelled().await;
         dropped::reason(self.ended.clone()).await
     }
 

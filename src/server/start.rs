@@ -12,6 +12,7 @@ use futures::FutureExt as _;
 use futures::future::{BoxFuture, OptionFuture, join};
 use tokio::runtime::Handle;
 use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
 
 use super::builder::setup::{Binding, MemberList, Members, Network, PortSetup, Protection, Setup};
 use super::closing::Closing;
@@ -189,6 +190,8 @@ impl Start {
         follow_voters(&node, Weak::clone(&links));
         let (replica, companion) = replica.unzip();
         let (end, ended) = watch::channel(None);
+        let has_ended = CancellationToken::new();
+        let running = has_ended.clone().drop_guard();
         let own_port = port.clone();
         let (connector, server, thread) = (node.connector(), node.server(), self.thread.clone());
         tokio::spawn(async move {
@@ -201,6 +204,7 @@ impl Start {
                 tracing::error!(%server, error = %reason, "the server has stopped");
             }
             end.send_replace(Some(reason));
+            drop(running);
         });
         let Self { settings, setup, platform, thread, host } = self;
         let closing = Closing::new(&settings, files, Arc::clone(&platform));
@@ -216,6 +220,7 @@ impl Start {
             client_options,
             shared_session: SharedSession::default(),
             ended,
+            has_ended,
             dir,
             closing,
             platform,
