@@ -75,7 +75,7 @@ pub(crate) enum DiskThread {
 }
 
 impl DiskThread {
-    pub(crate) fn for_clock(clock: &dyn Clock) -> Self {
+    pub(super) fn for_clock(clock: &dyn Clock) -> Self {
         if clock.is_virtual() { Self::Caller } else { Self::Dedicated }
     }
 

@@ -57,7 +57,7 @@ mod survivor;
 mod tests;
 
 #[cfg(feature = "tokio-no-provider")]
-pub(crate) use self::{copy::is_unused, new_ensemble::restore_recovered};
+pub(crate) use self::{copy::is_unused, disk::DiskThread, new_ensemble::restore_recovered};
 pub use error::BackupError;
 pub use file::{BackupFile, check, check_stream};
 pub(crate) use new_ensemble::restore_from_bytes;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use futures::FutureExt as _;
 
 use super::copy::{CopyWriter, check_min_epoch, is_unused};
-use super::disk::off_the_executor;
+use super::disk::DiskThread;
 use super::record::RecordReader;
 use super::{BackupError, BackupFacts, FoundingOptions, check, file};
 
@@ -68,8 +68,10 @@ pub async fn restore_into(
     founding: &FoundingOptions,
 ) -> Result<BackupFacts, BackupError> {
     let backup = backup.into();
-    let restored =
-        async { restore_recovered(backup, storage, &storage.recover().await?, founding).await }.await;
+    let restored = async {
+        restore_recovered(backup, storage, &storage.recover().await?, founding, DiskThread::Dedicated).await
+    }
+    .await;
     storage.close().await;
     restored
 }
@@ -80,13 +82,13 @@ pub(crate) async fn restore_recovered(
     storage: &dyn Storage,
     found: &Recovered,
     founding: &FoundingOptions,
+    thread: DiskThread,
 ) -> Result<BackupFacts, BackupError> {
     check_min_epoch(founding)?;
     let refusal = if is_unused(found) { BackupError::Formatted } else { BackupError::NotEmpty };
     let mut copy = CopyWriter::begin(found, founding.resumes).ok_or_else(|| refusal(storage.location()))?;
-    let (facts, mut records) =
-        off_the_executor(async move { Ok((check(&backup)?, file::open(&backup)?)) }).await?;
-    while let (Some(part), rest) = off_the_executor(async move { Ok((records.next()?, records)) }).await? {
+    let (facts, mut records) = thread.run(async move { Ok((check(&backup)?, file::open(&backup)?)) }).await?;
+    while let (Some(part), rest) = thread.run(async move { Ok((records.next()?, records)) }).await? {
         records = rest;
         copy.add(storage, part).await?;
     }

@@ -3,6 +3,7 @@
 //! That is the operating system, unless the simulator has put itself in its place. So the code that starts a server runs
 //! unchanged in a test.
 
+mod custom_clock;
 #[cfg(target_os = "linux")]
 mod linux_locks;
 mod locks;
@@ -25,6 +26,7 @@ use crate::storage::{FileStorageOptions, IfEmpty, Storage};
 use crate::transport::links::{self, Incoming, StreamNetwork, TcpNetwork, TransportError};
 use crate::types::{ClusterId, ServerId};
 
+pub(crate) use self::custom_clock::WithCustomClock;
 pub use self::locks::{FileLocks, LockedFile};
 pub use self::thread::QuorumThread;
 pub(crate) use self::thread::{in_context, run_on};

@@ -14,7 +14,7 @@ use super::local_options;
 use crate::client::ClientOptions;
 use crate::consensus::Founders;
 use crate::machine::{Machine, Machines};
-use crate::node::{Monitor, NodeConfig, Readiness};
+use crate::node::{Clock, Monitor, NodeConfig, Readiness};
 use crate::peer::{Limits, Timing};
 use crate::remote::{CONNECTIONS, ClientTlsConfig};
 use crate::storage::{Storage, StorageError};
@@ -69,6 +69,8 @@ pub struct ServerBuilder {
     pub(super) machines: Machines,
     pub(super) direct_reads: Option<bool>,
     pub(super) own_thread: Option<bool>,
+    /// The host's clock and seed.
+    pub(super) clock: Option<(Arc<dyn Clock>, [u8; 32])>,
     pub(super) stop_timeout: Duration,
     pub(super) monitors: Vec<Arc<dyn Monitor>>,
     pub(super) client_options: ClientOptions,
@@ -116,6 +118,7 @@ impl ServerBuilder {
             machines: Machines::new(),
             direct_reads: None,
             own_thread: None,
+            clock: None,
             stop_timeout: STOP_TIMEOUT,
             monitors: Vec::new(),
             client_options: local_options(),
@@ -320,12 +323,27 @@ impl ServerBuilder {
 
     /// Sets whether the server runs on a thread of its own, so that a busy host causes no election. By default it does, unless it
     /// has the host's [`transport`](Self::transport), [`storage`](Self::storage) or [`Streams::new`]. If it starts while tokio's
-    /// time is paused, only a replica with seeds and more than one voter does. In the simulator it never does.
+    /// time is paused, only a replica with seeds and more than one voter does. In the simulator, or with a virtual
+    /// [`clock`](Self::clock), it never does.
     ///
     /// Machines and monitors run on that thread too, but the tasks that they spawn go to the host's runtime. Clients always stay
     /// on the host's runtime, so that a host that hangs loses its locks.
     pub fn own_thread(self, has_own_thread: bool) -> Self {
         Self { own_thread: Some(has_own_thread), ..self }
+    }
+
+    /// Sets the clock of the server and its clients, and the seed of its random numbers. Use this to test a service in tokio's
+    /// paused time, or in a simulator such as turmoil. The links and a service use tokio's timers, so the clock must follow those.
+    ///
+    /// With a [virtual](Clock::is_virtual) clock, no real time, thread or entropy decides anything. Ports and the directory stay
+    /// real, so pass [`Streams::new`] or a [`transport`](Self::transport), and a [`storage`](Self::storage). The streams then get the
+    /// [`seeds`](Self::seeds) without a lookup of their names.
+    ///
+    /// **Each start of each server needs another seed,** because ids and the passwords of sessions come from it. Outside tests, use
+    /// [`entropy`](crate::node::entropy). A whole [`config`](Self::config) keeps its own seed.
+    #[doc(alias("turmoil", "start_paused", "deterministic"))]
+    pub fn clock(self, clock: Arc<dyn Clock>, seed: [u8; 32]) -> Self {
+        Self { clock: Some((clock, seed)), ..self }
     }
 
     /// Sets how long a [stop](super::Server::stop) waits while the quorum needs this replica, or its disk hangs; 25 seconds by

@@ -5,6 +5,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use tokio::runtime;
 use tokio::sync::watch::Receiver;
 use tokio::task::AbortHandle;
 use tokio::time::{sleep, timeout};
@@ -18,6 +19,8 @@ const WAIT: Duration = Duration::from_secs(5);
 #[derive(Clone)]
 struct Stopping {
     platform: Weak<dyn Platform>,
+    /// The runtime in which it was started.
+    runtime: Option<runtime::Id>,
     dir: PathBuf,
     ended: Receiver<Option<StopReason>>,
     /// The task that has the port for clients. It ends only after the drop, even if the server has stopped long before.
@@ -34,18 +37,30 @@ static STOPPING: Mutex<Vec<Stopping>> = Mutex::new(Vec::new());
 
 pub(super) fn record(
     platform: &Arc<dyn Platform>,
+    runtime: Option<runtime::Id>,
     dir: &Path,
     ended: Receiver<Option<StopReason>>,
     accepting: Option<AbortHandle>,
 ) {
     let mut stopping = STOPPING.lock();
-    stopping.push(Stopping { platform: Arc::downgrade(platform), dir: dir.to_owned(), ended, accepting });
+    stopping.push(Stopping {
+        platform: Arc::downgrade(platform),
+        runtime,
+        dir: dir.to_owned(),
+        ended,
+        accepting,
+    });
     stopping.retain(|server| server.ended.has_changed().is_ok() || server.has_port());
 }
 
-/// Waits until no dropped server of this process uses `dir`, but not for long.
-pub(super) async fn wait_for(platform: &Arc<dyn Platform>, dir: &Path) {
-    let is_same = |server: &&Stopping| server.dir == dir && server.platform.ptr_eq(&Arc::downgrade(platform));
+/// Waits until no dropped server of this process uses `dir`, but not for long. With `only_in`, ignores the servers of other
+/// runtimes.
+pub(super) async fn wait_for(platform: &Arc<dyn Platform>, only_in: Option<runtime::Id>, dir: &Path) {
+    let is_same = |server: &&Stopping| {
+        server.dir == dir
+            && server.platform.ptr_eq(&Arc::downgrade(platform))
+            && (only_in.is_none() || server.runtime == only_in)
+    };
     let Some(server) = STOPPING.lock().iter().rev().find(is_same).cloned() else { return };
     let is_gone = async {
         reason(server.ended.clone()).await;

@@ -333,7 +333,8 @@ impl Server {
 impl Drop for Server {
     fn drop(&mut self) {
         let accepting = self.accepting.as_ref().map(|task| task.0.abort_handle());
-        dropped::record(&self.platform, &self.dir, self.ended.clone(), accepting);
+        let runtime = self.host.as_ref().map(Handle::id);
+        dropped::record(&self.platform, runtime, &self.dir, self.ended.clone(), accepting);
     }
 }
 

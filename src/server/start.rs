@@ -23,7 +23,7 @@ use super::{ReplicaError, Server, ServerBuilder, StartError, StopReason, dropped
 use crate::consensus::Founders;
 use crate::node::{EmbedError, Node, NodeConfig, NodeConnector, NodeError};
 use crate::peer::{Ensemble, PeerConfig, Timing};
-use crate::platform::{self, Platform, QuorumThread, StartingServer, in_context, run_on};
+use crate::platform::{self, Platform, QuorumThread, StartingServer, WithCustomClock, in_context, run_on};
 use crate::remote::{ClientTls, RemoteClients};
 use crate::storage::fs::{DirLock, FileSystem};
 use crate::storage::{FileStorage, FileStorageOptions, Storage, io_error, lock_directory, owner};
@@ -58,6 +58,9 @@ struct Parts {
 struct Start {
     settings: ServerBuilder,
     setup: Setup,
+    /// The operating system, or a host of `quorate-sim`.
+    base: Arc<dyn Platform>,
+    /// `base`, with the clock and the seed of the settings if they have any.
     platform: Arc<dyn Platform>,
     thread: Option<QuorumThread>,
     /// The runtime of the caller, if it has one.
@@ -88,13 +91,17 @@ impl ServerBuilder {
     async fn check_and_start(self) -> Result<Server, StartError> {
         let setup = Setup::parse(&self)?;
         self.warn_of_settings_without_effect(&setup);
-        let platform = platform::current();
+        let base = platform::current();
+        let platform = match self.clock.clone() {
+            Some((clock, seed)) => Arc::new(WithCustomClock::new(Arc::clone(&base), clock, seed)),
+            None => Arc::clone(&base),
+        };
         let has_thread =
             platform.has_threads() && self.own_thread.unwrap_or_else(|| !self.needs_runtime_of_host(&setup));
         let thread = has_thread.then(QuorumThread::start).transpose().map_err(EmbedError::System)?;
         let host = Handle::try_current().ok();
         thread.iter().zip(&host).for_each(|(thread, host)| thread.end_with(host));
-        let start = Start { settings: self, setup, platform, thread: thread.clone(), host };
+        let start = Start { settings: self, setup, base, platform, thread: thread.clone(), host };
         run_on(thread.as_ref(), start.run().boxed()).await.ok_or(StopReason::Aborted)?
     }
 
@@ -113,6 +120,10 @@ impl ServerBuilder {
         // But it also jumps while a replica waits for a socket, so replicas on that runtime would never find each other.
         setup.has_parts_of_host()
             || !self.expects_other_replicas() && is_time_paused() && check_runtime().is_ok()
+    }
+
+    fn has_virtual_clock(&self) -> bool {
+        self.clock.as_ref().is_some_and(|(clock, _)| clock.is_virtual())
     }
 
     fn expects_other_replicas(&self) -> bool {
@@ -145,6 +156,9 @@ impl ServerBuilder {
         if self.link_limits != TcpLimits::default() && setup.network().port().is_none() {
             warn("link_limits", "with a `transport`");
         }
+        if self.own_thread == Some(true) && self.has_virtual_clock() {
+            warn("own_thread", "with a virtual `clock`");
+        }
         if self.client_tls.is_some() && self.clients.is_none() {
             warn("client_tls", "without `clients`");
         }
@@ -155,7 +169,9 @@ impl Start {
     async fn run(self) -> Result<Server, StartError> {
         let settings = &self.settings;
         check_runtime()?;
-        dropped::wait_for(&self.platform, &settings.dir).await;
+        // In virtual time, another runtime is another simulated host or another test.
+        let only_in = if settings.has_virtual_clock() { self.host.as_ref().map(Handle::id) } else { None };
+        dropped::wait_for(&self.base, only_in, &settings.dir).await;
         let client_tls = settings.client_tls.as_ref().map(ClientTls::new).transpose()?.map(Arc::new);
         let clock = self.platform.clock().map_err(EmbedError::System)?;
         let listener = match &settings.clients {
@@ -206,8 +222,8 @@ impl Start {
             end.send_replace(Some(reason));
             drop(running);
         });
-        let Self { settings, setup, platform, thread, host } = self;
-        let closing = Closing::new(&settings, files, Arc::clone(&platform));
+        let Self { settings, setup, base, platform, thread, host } = self;
+        let closing = Closing::new(&settings, files, platform);
         let ServerBuilder {
             dir, client_options, connections, waits_for_recovery, zone, stop_timeout, ..
         } = settings;
@@ -223,7 +239,7 @@ impl Start {
             has_ended,
             dir,
             closing,
-            platform,
+            platform: base,
             thread,
             host,
             stop_timeout,
@@ -330,7 +346,7 @@ impl Start {
         }
         self.settings.direct_reads.into_iter().for_each(|allowed| config.peer.set_direct_reads(allowed));
         config.peer.machines.keeps_second_copies |= self.settings.machines.keeps_second_copies;
-        config.peer.machines.is_simulated = !self.platform.has_threads();
+        config.peer.machines.is_simulated = !self.base.has_threads();
         config.peer.founding.waits_for_sync |= self.settings.waits_for_sync;
         config.validate()?;
         Ok(config)
@@ -438,7 +454,12 @@ impl Start {
         limits.idle_timeout = limits.idle_timeout.max(self.timing().sync_timeout());
         let (network, incoming): (Arc<dyn StreamNetwork>, _) = match &port.binding {
             Binding::Streams(streams) => {
-                (Arc::new(streams.with_names(system).for_links(&mut limits)), streams.incoming()?)
+                let mut network = streams.with_names(system).for_links(&mut limits);
+                if settings.has_virtual_clock() {
+                    // The system's name service runs on a thread, and knows no simulated host.
+                    network = network.without_lookups();
+                }
+                (Arc::new(network), streams.incoming()?)
             }
             Binding::Listen(_) => (system, platform.listen(listen)?),
             Binding::OwnAddress => {

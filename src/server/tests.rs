@@ -6,6 +6,7 @@ mod pairs;
 #[cfg(target_os = "linux")]
 mod session_files;
 mod shared_session;
+mod virtual_clock;
 
 use std::fs;
 use std::net::TcpListener;

@@ -69,6 +69,7 @@ pub struct Streams {
     accepted: Arc<Mutex<Option<Queue>>>,
     /// The network of the platform. It resolves seeds, which may stand for several servers.
     names: Arc<dyn StreamNetwork>,
+    looks_up_seeds: bool,
     /// Whether these are upgrades of HTTP, which need no code of the host to be opened.
     pub(crate) is_http: bool,
     connect_limit: Duration,
@@ -97,6 +98,7 @@ impl Streams {
             open,
             accepted: Arc::default(),
             names: Arc::new(TcpNetwork),
+            looks_up_seeds: true,
             is_http,
             connect_limit: Duration::MAX,
         }
@@ -127,6 +129,11 @@ impl Streams {
     /// Returns the same streams, with the network `names`.
     pub(crate) fn with_names(&self, names: Arc<dyn StreamNetwork>) -> Self {
         Self { names, ..self.clone() }
+    }
+
+    /// Returns the same streams, which get each seed as it is. Upgrades of HTTP still need the addresses of a name.
+    pub(crate) fn without_lookups(self) -> Self {
+        Self { looks_up_seeds: self.is_http, ..self }
     }
 
     /// Returns the streams that are accepted from now on.
@@ -183,6 +190,9 @@ impl StreamNetwork for Streams {
     }
 
     async fn resolve_each(&self, address: &str) -> io::Result<Vec<String>> {
+        if !self.looks_up_seeds {
+            return self.resolve(address).await;
+        }
         match self.names.resolve(address).await {
             Ok(several) if several.len() > 1 => Ok(several),
             found if self.is_http => Ok(vec![join_name(address, &found?)?]),

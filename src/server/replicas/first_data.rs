@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::autopilot::{Identity, to_ensemble};
-use crate::backup::{self, BackupError, FoundingOptions};
+use crate::backup::{self, BackupError, DiskThread, FoundingOptions};
 use crate::node::EmbedError;
 use crate::platform::{Platform, off_the_runtime};
 use crate::server::builder::setup::Store;
@@ -72,8 +72,9 @@ async fn prepare_own(
 ) -> Result<(), StartError> {
     let found = storage.recover().await?;
     if let Some(backup) = builder.backup.clone() {
+        let thread = if platform.has_threads() { DiskThread::Dedicated } else { DiskThread::Caller };
         return accept_earlier_data(
-            backup::restore_recovered(backup, storage, &found, founding).await.map(drop),
+            backup::restore_recovered(backup, storage, &found, founding, thread).await.map(drop),
         );
     }
     if backup::is_unused(&found) {
