@@ -96,6 +96,13 @@ impl ServerBuilder {
             Some((clock, seed)) => Arc::new(WithCustomClock::new(Arc::clone(&base), clock, seed)),
             None => Arc::clone(&base),
         };
+        // Only a platform in real time has threads.
+        if platform.has_threads() && is_time_paused() {
+            tracing::warn!(
+                "tokio's time is paused, but this server's timers are real, so elections and sessions do not follow it; pass a \
+                 `clock` whose `is_virtual` returns true"
+            );
+        }
         let has_thread =
             platform.has_threads() && self.own_thread.unwrap_or_else(|| !self.needs_runtime_of_host(&setup));
         let thread = has_thread.then(QuorumThread::start).transpose().map_err(EmbedError::System)?;

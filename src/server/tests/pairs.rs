@@ -117,7 +117,7 @@ async fn outcome_of(names: &[&str]) -> String {
 
 /// A platform without a disk or a network, which notes what a start asks of it.
 #[derive(Default)]
-struct Recorder {
+pub(super) struct Recorder {
     notes: Mutex<Vec<String>>,
 }
 

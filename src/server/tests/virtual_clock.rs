@@ -13,6 +13,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::*;
 use crate::machine::{Context, Machine};
 use crate::node::{Clock, Sleep};
+use crate::platform;
 use crate::types::{Now, WallTime};
 
 const MINUTE: Duration = Duration::from_secs(60);
@@ -211,4 +212,20 @@ async fn own_thread_has_no_effect_and_gets_a_warning() {
     let server = in_memory("thread").own_thread(true).clock(clock(), [1; 32]).start().await.unwrap();
     assert!(server.thread.is_none());
     assert_eq!(log.warnings("`own_thread` has no effect"), 1);
+}
+
+#[tokio::test]
+async fn only_real_timers_in_paused_time_get_a_warning() {
+    let warnings = async |builder: ServerBuilder| {
+        let log = CapturedLog::start();
+        builder.start().await.unwrap().stop().await;
+        log.warnings("timers are real")
+    };
+    assert_eq!(warnings(in_memory("warning")).await, 0);
+    tokio::time::pause();
+    assert_eq!(warnings(in_memory("warning")).await, 1);
+    assert_eq!(warnings(in_memory("warning").clock(clock(), [1; 32])).await, 0);
+    platform::substitute(Some(Arc::new(pairs::Recorder::default())));
+    assert_eq!(warnings(in_memory("warning")).await, 0, "on a simulated platform");
+    platform::substitute(None);
 }
