@@ -15,6 +15,7 @@ use std::path::{Path, PathBuf};
 /// 1. `rename` replaces an existing file of the new name. It is atomic, even if the power fails.
 /// 2. A removed file stays readable through handles that were opened before, until it is
 ///    [shrunk](File::shrink_removed).
+/// 3. A handle follows its file through a `rename`: it still reads, writes and syncs the same file.
 pub trait FileSystem: Send + Sync {
     /// Creates an empty file for reading and writing. Fails with `AlreadyExists` if the name is taken.
     fn create_new(&self, name: &str) -> io::Result<Box<dyn File>>;
