@@ -91,11 +91,9 @@ impl LinkEnd {
         }
     }
 
-    /// Creates the end of a leader, which has received the first message.
-    pub(super) fn joined(id: LinkId, heartbeat: Duration) -> Self {
-        let mut link = Self::new(id, heartbeat);
-        link.incoming.advance();
-        link
+    /// Creates the end of a leader, which has received the Join. Unless the id `is_new`, the link repairs nothing.
+    pub(super) fn joined(id: LinkId, heartbeat: Duration, is_new: bool) -> Self {
+        Self { incoming: Incoming::joined(is_new), ..Self::new(id, heartbeat) }
     }
 
     pub(super) const fn id(&self) -> LinkId {
@@ -197,6 +195,7 @@ impl LinkEnd {
         mut send: impl FnMut(ZabMessage),
     ) -> Result<(), Broken> {
         match Repair::inside(body).ok_or(Broken::Incoming)? {
+            Repair::Request(_) if self.incoming.is_id_reused() => return Err(Broken::Outgoing),
             Repair::Request(missing) => {
                 // A message may only be late, and so may the last request for it.
                 let patience = self.heartbeat.saturating_mul(2);

@@ -58,9 +58,9 @@ impl Leader {
             is_nothing_committed: self.is_nothing_committed(core),
         };
         let trust = Trust::new(&join, is_disk_known(&join, &evidence), self.rounds.last());
-        let link = LinkEnd::joined(id, core.config.heartbeat);
-        let mut learner = LearnerLink::new(link, core.now, join, trust);
         let is_new = self.opened_links.insert(from, id);
+        let link = LinkEnd::joined(id, core.config.heartbeat, is_new);
+        let mut learner = LearnerLink::new(link, core.now, join, trust);
         if !is_new {
             learner.sync.doubt_join(self.rounds.last());
         }

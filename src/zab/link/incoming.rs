@@ -17,13 +17,38 @@ pub(super) struct Incoming {
     held_bytes: usize,
     /// The last mark that has arrived.
     mark: u64,
+    tolerance: Tolerance,
+}
+
+/// Which messages may be missing. A link id can return, with a repeated Join or with a fixed seed. An early message may then be
+/// left from its earlier use, and must not take the place of the real one.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
+enum Tolerance {
+    /// The other end sends LEADERINFO or `AckEpoch`, and then waits for the answer. So only that message can be missing.
+    #[default]
+    Next,
+    Any,
+    /// The id is known to have been used before.
+    Nothing,
 }
 
 impl Incoming {
+    /// Creates the half of a leader, which has received the Join.
+    pub(super) fn joined(is_new: bool) -> Self {
+        Self {
+            received: 1,
+            tolerance: if is_new { Tolerance::Next } else { Tolerance::Nothing },
+            ..Self::default()
+        }
+    }
+
     /// Records that the next message is passed on.
     #[inline]
     pub(super) fn advance(&mut self) {
         self.received += 1;
+        if self.tolerance == Tolerance::Next {
+            self.tolerance = Tolerance::Any;
+        }
         if let Some(Some((_, size))) = self.slots.pop_front() {
             self.held_bytes -= size;
         }
@@ -32,9 +57,11 @@ impl Incoming {
     /// Records that the other end has sent at least `sent` messages.
     pub(super) fn record_sent(&mut self, sent: u64) -> Result<(), Broken> {
         let ahead = usize::try_from(sent.saturating_sub(self.received)).unwrap_or(usize::MAX);
-        // Each end waits for the answer to its first message. So anything beyond that was meant for an earlier process, which
-        // had the same seed and therefore the same link id.
-        let limit = if self.received == 0 { 1 } else { MAX_MESSAGES };
+        let limit = match self.tolerance {
+            Tolerance::Next => 1,
+            Tolerance::Any => MAX_MESSAGES,
+            Tolerance::Nothing => 0,
+        };
         if ahead > limit {
             return Err(Broken::Incoming);
         }
@@ -69,6 +96,10 @@ impl Incoming {
 
     pub(super) fn record_mark(&mut self, mark: u64) {
         self.mark = self.mark.max(mark);
+    }
+
+    pub(super) fn is_id_reused(&self) -> bool {
+        self.tolerance == Tolerance::Nothing
     }
 
     pub(super) const fn received(&self) -> u64 {

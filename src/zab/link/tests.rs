@@ -17,6 +17,13 @@ fn link() -> LinkEnd {
     LinkEnd::new(ID, Duration::from_millis(HEARTBEAT_MILLIS))
 }
 
+/// Returns an end that has received its first message.
+fn opened() -> LinkEnd {
+    let mut link = link();
+    link.receive(Time::ZERO, 1, Body::Reset, drop).unwrap();
+    link
+}
+
 fn forward(payload: impl Into<Bytes>) -> Body {
     Body::Forward { payloads: vec![payload.into()] }
 }
@@ -38,7 +45,7 @@ impl<N: FnMut(&ZabMessage) -> Vec<u64>> Pair<N> {
     fn new(network: N) -> Self {
         let mut sender = link();
         sender.numbered(Time::ZERO, Body::Reset);
-        let receiver = LinkEnd::joined(ID, sender.heartbeat);
+        let receiver = opened();
         Self {
             sender,
             receiver,
@@ -206,7 +213,7 @@ fn flood_of_early_messages_breaks_the_link() {
         (Body::ForwardUrgent { payload: vec![0; 1 << 20].into() }, 15),
         (Body::HandOver { successor: ServerId::new(1) }, 0),
     ] {
-        let mut receiver = LinkEnd::joined(ID, TIMEOUT);
+        let mut receiver = opened();
         let is_held =
             |sequence: &u64| receiver.receive(Time::ZERO, *sequence, body.clone(), drop) == Ok(None);
         assert_eq!((3..).take(held + 1).take_while(is_held).count(), held);
@@ -218,6 +225,19 @@ fn messages_for_an_earlier_process_break_a_new_link() {
     assert!(link().receive(Time::ZERO, 0, Body::SentCount { sent: 1 }, drop).is_ok());
     assert_eq!(link().receive(Time::ZERO, 0, Body::SentCount { sent: 2 }, drop), Err(Broken::Incoming));
     assert_eq!(link().receive(Time::ZERO, 2, Body::Reset, drop), Err(Broken::Incoming));
+    let mut leader = LinkEnd::joined(ID, TIMEOUT, true);
+    assert_eq!(leader.receive(Time::ZERO, 3, Body::Reset, drop), Err(Broken::Incoming));
+}
+
+#[test]
+fn link_whose_id_was_used_before_repairs_nothing() {
+    for is_new in [true, false] {
+        let mut leader = LinkEnd::joined(ID, TIMEOUT, is_new);
+        leader.numbered(Time::ZERO, Body::Reset);
+        leader.receive(Time::ZERO, 2, Body::Reset, drop).unwrap();
+        assert_eq!(request(&leader, &[(1, 1)], 0).is_ok(), is_new);
+        assert_eq!(leader.receive(Time::ZERO, 4, Body::Reset, drop).is_ok(), is_new);
+    }
 }
 
 #[test]

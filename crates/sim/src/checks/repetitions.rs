@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use quorate::types::ServerId;
-use quorate::zab::ZabMessage;
+use quorate::zab::{Body, ZabMessage};
 
 /// For each sender and receiver: the first message of their link, and the number of the last.
 #[derive(Default)]
@@ -18,6 +18,11 @@ impl Repetitions {
         // The link 0 carries the messages about health.
         if message.sequence == 0 || message.link.number == 0 {
             return false;
+        }
+        // A server with a fixed seed uses its link ids again after a restart.
+        if matches!(message.body, Body::Join(_)) {
+            self.0.remove(&(from, to));
+            self.0.retain(|ends, (first, _)| *ends != (to, from) || first.link != message.link);
         }
         // A repeated Join can open a link again, at a later bid.
         if let Some((first, last)) = self.0.get_mut(&(from, to))
