@@ -15,6 +15,10 @@ const MAX_REPETITIONS: u32 = 5;
 /// A message of more bytes is repeated only once. It may be too large for the network, or just slower than the small ones.
 const SMALL_LEN: usize = 2 << 10;
 
+/// About how many bytes one request repeats. A full queue may have dropped the messages, and would drop a whole window again. The
+/// mark makes the other end ask for the rest.
+const BURST_LEN: usize = 512 << 10;
+
 /// Copies of the newest messages in flight. They share their payloads with the originals.
 #[derive(Clone, Hash, Debug, Default)]
 pub(super) struct Copies {
@@ -82,6 +86,7 @@ impl Copies {
         }
         let (first_in_flight, next_mark) = (self.acknowledged + 1, self.last_mark + 1);
         let mut repeated = Vec::new();
+        let mut repeated_bytes = 0;
         for sequence in missing.gaps.iter().flat_map(|(first, last)| first_in_flight.max(*first)..=*last) {
             let index =
                 sequence.checked_sub(self.forgotten + 1).and_then(|index| usize::try_from(index).ok());
@@ -97,6 +102,10 @@ impl Copies {
                 loss.mark = next_mark;
                 self.last_mark = next_mark;
                 repeated.push((sequence, body.clone()));
+                repeated_bytes += size;
+                if repeated_bytes >= BURST_LEN {
+                    break;
+                }
             } else if loss.since + patience <= now {
                 return Err(Broken::Outgoing);
             }

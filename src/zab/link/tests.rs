@@ -180,6 +180,16 @@ fn request(sender: &LinkEnd, gaps: &[(u64, u64)], mark: u64) -> Result<usize, Br
 }
 
 #[test]
+fn lost_window_is_repeated_in_parts() {
+    let mut lost = 0..16;
+    let mut pair = Pair::new(|_| if lost.next().is_some() { vec![] } else { vec![1] });
+    (0..17).for_each(|_| pair.send(256 << 10));
+    assert_eq!(request(&pair.sender, &[(2, 17)], 0), Ok(3), "two messages and a mark");
+    pair.run(HEARTBEAT_MILLIS / 2).unwrap();
+    assert_eq!(pair.received.len(), 17);
+}
+
+#[test]
 fn invalid_request_breaks_the_link() {
     let mut sender = link();
     (0..10).for_each(|_| _ = sender.numbered(Time::ZERO, Body::Reset));
