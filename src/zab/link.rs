@@ -278,6 +278,11 @@ impl LinkEnd {
         !self.in_flight.is_empty()
     }
 
+    /// Returns whether this end waits for a missing message.
+    pub(super) fn has_gap(&self) -> bool {
+        self.incoming.last_known() > self.received()
+    }
+
     /// Returns whether a message in flight was asked for again.
     pub(super) fn is_repairing(&self) -> bool {
         self.copies.mark().is_some()

@@ -61,7 +61,7 @@ impl Zab {
         self.core.stable.quorum().voters().filter_map(|voter| Some((voter, requests?.len))).collect()
     }
 
-    /// Lets a learner that is not synced ask its silent leader whether their link still exists. Call this from time to time.
+    /// Lets a learner that waits for something ask its silent leader whether their link still exists. Call this from time to time.
     pub(crate) fn check_link(&mut self) {
         if let RoleState::Learner(learner) = &self.role {
             learner.check_link(&mut self.core);

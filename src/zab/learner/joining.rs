@@ -30,9 +30,10 @@ impl Learner {
     }
 
     /// Repeats an answer if a heartbeat is missing. The leader may have ended the link with a `Reset` that was lost, and a learner
-    /// that waits to be synchronised sends nothing else that would show it.
+    /// that waits to be synchronised, or for a missing message, sends nothing else that would show it.
     pub(in crate::zab) fn check_link(&self, core: &mut Core) {
-        let is_silent = !self.is_synced() && core.now.since(self.deadlines.heard()) > core.config.heartbeat;
+        let waits = !self.is_synced() || self.link().is_some_and(LinkEnd::has_gap);
+        let is_silent = waits && core.now.since(self.deadlines.heard()) > core.config.heartbeat;
         let was_answered = |link: &&LinkEnd| link.received() > 0 || !link.has_in_flight();
         if is_silent && let Some(link) = self.link.as_ref().filter(was_answered) {
             core.send(self.leader, link.unnumbered(Body::Pong { round: 0, received: link.received() }));

@@ -377,6 +377,29 @@ fn heartbeats_reveal_a_lost_last_message() {
 }
 
 #[test]
+fn learner_that_misses_a_message_finds_out_that_its_link_has_ended() {
+    let mut net = Net::new(3, 0, 14);
+    net.form(1, &[2, 3]);
+    // S3 sees a gap. Its request is lost, and so is the leader's `Reset`.
+    net.blocked.insert((sid(1), sid(3)));
+    net.commit(1, 1, &[1, 2]);
+    net.heal();
+    net.blocked.insert((sid(3), sid(1)));
+    net.commit(1, 1, &[1, 2]);
+    net.isolate(3);
+    net.zab(1).reset_learner(sid(3), "a test");
+    net.drain(1);
+    net.run(Duration::from_millis(200));
+    net.heal();
+    let now = net.now;
+    net.zab(3).handle_timeout(now);
+    net.zab(3).check_link();
+    net.drain(3);
+    net.commit(1, 1, &[1, 2, 3]);
+    assert_eq!(net.server(3).ended, []);
+}
+
+#[test]
 fn links_survive_duplicates_reordering_and_losses() {
     for seed in 0..10 {
         let mut net = Net::new(3, 0, seed);
