@@ -25,8 +25,10 @@ impl Logger {
         if missing == self.missing {
             return;
         }
-        if let Some(MissingVoters { silent, without_data, .. }) = &missing {
-            info!(server = %self.server, ?silent, ?without_data, "the server does not serve, because too few voters take part");
+        if let Some(MissingVoters { silent, without_data, .. }) = &missing
+            && silent.len() + without_data.len() > 0
+        {
+            info!(server = %self.server, ?silent, ?without_data, "the server looks for a leader, and some voters take no part");
         }
         self.missing = missing;
     }

@@ -388,7 +388,7 @@ fn log_gives_the_reasons_for_a_lost_link_and_for_not_serving() {
         net.crash(other);
         (0..5_000).for_each(|_| net.step());
     }
-    for reason in ["the learner is silent", "the quorum was lost", "too few voters"] {
+    for reason in ["the learner is silent", "the quorum was lost", "take no part"] {
         assert_eq!(log.lines_with(reason), 1, "{reason}");
     }
 }
