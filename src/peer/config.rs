@@ -210,7 +210,7 @@ pub struct PeerConfig {
     pub timing: Timing,
     /// Limits for memory and work.
     pub limits: Limits,
-    /// The seed of all random numbers. Use fresh entropy at every start in production, and a fixed seed in tests.
+    /// The seed of all random numbers. Use fresh entropy at every start in production, and in tests a fixed seed for each start.
     pub seed: [u8; 32],
     /// The addresses that the server was given beside its `ensemble`.
     pub(crate) addresses: BTreeMap<ServerId, String>,
