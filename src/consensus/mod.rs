@@ -2,16 +2,16 @@
 //!
 //! Use it to replicate a state without the tree, sessions or an executor. To replicate a state beside the tree, with retries
 //! that are safe and without any glue, use a `Machine` instead.
-//!
-//! | file | contents |
-//! |---|---|
-//! | `protocol` | wires the election, ZAB, `founding` and `health` together; a `Peer` runs on it too |
-//! | `founding` | whether a server may found an ensemble |
-//! | `health` | what happens if a server or a link half works |
-//! | `view` | what `founding` and `health` may know about their server |
-//! | `persist_queue` | batches the writes to the log |
-//! | `acknowledged` | the record by which a leader recognises an older disk image |
-//! | `loading`, `running`, `snapshots` | a `Consensus` while it reads its storage, and afterwards |
+
+// | file | contents |
+// |---|---|
+// | `protocol` | wires the election, ZAB, `founding` and `health` together; a `Peer` runs on it too |
+// | `founding` | whether a server may found an ensemble |
+// | `health` | what happens if a server or a link half works |
+// | `view` | what `founding` and `health` may know about their server |
+// | `persist_queue` | batches the writes to the log |
+// | `acknowledged` | the record by which a leader recognises an older disk image |
+// | `loading`, `running`, `snapshots` | a `Consensus` while it reads its storage, and afterwards |
 
 mod acknowledged;
 mod config;

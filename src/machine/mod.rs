@@ -4,17 +4,17 @@
 //! being stored. So it is forwarded, numbered, limited and answered like any write. The node's ACL says who may send commands
 //! (WRITE) and queries (READ). Its data version is the version of the machine, and its watches fire when the state may have
 //! changed.
-//!
-//! | file | contents |
-//! |---|---|
-//! | `registry`, `program` | the machines that a server's program has, and what it states about them to its leader |
-//! | `installed`, `slot` | the machines that are in effect, as part of the replicated state |
-//! | `instance` | a machine without its type: bytes in, bytes out |
-//! | `encoding` | values as bytes that come back as the same values |
-//! | `fingerprint`, `history` | hashes of values, and of all replies |
-//! | `task`, `snapshot` | copies that are encoded or converted outside the step, and their place in a snapshot |
-//! | `second_copy` | copies that follow the machines, so that a snapshot needs no clone |
-//! | `audit` | the simulator's search for what is not deterministic |
+
+// | file | contents |
+// |---|---|
+// | `registry`, `program` | the machines that a server's program has, and what it states about them to its leader |
+// | `installed`, `slot` | the machines that are in effect, as part of the replicated state |
+// | `instance` | a machine without its type: bytes in, bytes out |
+// | `encoding` | values as bytes that come back as the same values |
+// | `fingerprint`, `history` | hashes of values, and of all replies |
+// | `task`, `snapshot` | copies that are encoded or converted outside the step, and their place in a snapshot |
+// | `second_copy` | copies that follow the machines, so that a snapshot needs no clone |
+// | `audit` | the simulator's search for what is not deterministic |
 
 mod audit;
 pub(crate) mod encoding;

@@ -2,32 +2,32 @@
 //!
 //! A *step* is one call of [`handle_input`](Peer::handle_input) or [`handle_timeout`](Peer::handle_timeout), with the
 //! outputs that follow.
-//!
-//! A peer has five rooms:
-//!
-//! | folder | room |
-//! |---|---|
-//! | `clients` | `Clients` serves the clients of this server: requests, watches, heartbeats |
-//! | `leader` | `Leader` exists while this server leads: it validates requests, and expires sessions and nodes |
-//! | `replica` | `Replica` keeps the replicated state: applies transactions, saves snapshots, compares digests |
-//! | `members` | which servers belong to the ensemble |
-//! | `member_changes` | `MemberChanges` has the leader change the members, and admit guests |
-//!
-//! All rooms use `Core`: the configuration, the clocks, the [consensus](crate::consensus) protocol, the replicated state and the
-//! outputs. `Peer` calls the rooms, and passes data between them:
-//!
-//! | file | contents |
-//! |---|---|
-//! | `mod` | the methods that the host calls |
-//! | `protocol` | messages, and the outputs of the election and of ZAB |
-//! | `serving` | what a server does while it has a leader; which requests it has capacity for |
-//! | `lag` | whether a learner is too far behind to serve, or cannot write |
-//! | `start_check` | the comparison of the machines that a server waits for after its start |
-//! | `leader_link`, `leader_messages` | requests to the leader, and its replies |
-//! | `levels` | what each feature level has added |
-//! | `answers` | what a learner states about its machines, and which commands it understands |
-//! | `deliver` | committed transactions |
-//! | `inspect` | details for operators, beyond the status |
+
+// A peer has five modules:
+//
+// | folder | contents |
+// |---|---|
+// | `clients` | `Clients` serves the clients of this server: requests, watches, heartbeats |
+// | `leader` | `Leader` exists while this server leads: it validates requests, and expires sessions and nodes |
+// | `replica` | `Replica` keeps the replicated state: applies transactions, saves snapshots, compares digests |
+// | `members` | which servers belong to the ensemble |
+// | `member_changes` | `MemberChanges` has the leader change the members, and admit guests |
+//
+// All modules use `Core`: the configuration, the clocks, the consensus protocol, the replicated state and the
+// outputs. `Peer` calls the modules, and passes data between them:
+//
+// | file | contents |
+// |---|---|
+// | `mod` | the methods that the host calls |
+// | `protocol` | messages, and the outputs of the election and of ZAB |
+// | `serving` | what a server does while it has a leader; which requests it has capacity for |
+// | `lag` | whether a learner is too far behind to serve, or cannot write |
+// | `start_check` | the comparison of the machines that a server waits for after its start |
+// | `leader_link`, `leader_messages` | requests to the leader, and its replies |
+// | `levels` | what each feature level has added |
+// | `answers` | what a learner states about its machines, and which commands it understands |
+// | `deliver` | committed transactions |
+// | `inspect` | details for operators, beyond the status |
 
 mod answers;
 mod clients;

@@ -12,15 +12,15 @@
 //!
 //! Every node knows the size of its subtree. Each change updates the path to the root. So enforcing a quota, counting
 //! descendants, or refusing to delete a large subtree costs the depth of a path.
-//!
-//! | file | content |
-//! |---|---|
-//! | `slab`, `node`, `ids`, `names` | the nodes by id; look-up by name |
-//! | `children`, `listing`, `name_order`, `acls` | lists of children; their cached, encoded names; their cached order by name; shared ACLs |
-//! | `edit`, `touched` | the basic steps of every change, which update the digest and all indexes; a shorter way for the node of a machine |
-//! | `prepare`, `outstanding`, `acl_rules`, `quota` | the leader's checks of a write |
-//! | `apply`, `dry_run`, `read`, `entries`, `reap` | transactions; the dry run of a multi; reads; pages of children with data; removal of containers and TTL nodes |
-//! | `snapshot`, `record`, `restore`, `saved` | writing a snapshot; its records; reading it; both in one call |
+
+// | file | content |
+// |---|---|
+// | `slab`, `node`, `ids`, `names` | the nodes by id; look-up by name |
+// | `children`, `listing`, `name_order`, `acls` | lists of children; their cached, encoded names; their cached order by name; shared ACLs |
+// | `edit`, `touched` | the basic steps of every change, which update the digest and all indexes; a shorter way for the node of a machine |
+// | `prepare`, `outstanding`, `acl_rules`, `quota` | the leader's checks of a write |
+// | `apply`, `dry_run`, `read`, `entries`, `reap` | transactions; the dry run of a multi; reads; pages of children with data; removal of containers and TTL nodes |
+// | `snapshot`, `record`, `restore`, `saved` | writing a snapshot; its records; reading it; both in one call |
 
 mod acl_rules;
 mod acls;

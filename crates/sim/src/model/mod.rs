@@ -24,15 +24,15 @@
 //! let report = ZabBounds { proposals: 1, ..ZabBounds::new(3) }.check();
 //! assert!(report.complete && report.violation.is_none());
 //! ```
-//!
-//! | file | contents |
-//! |---|---|
-//! | `search`, `seen`, `intern` | the search; visited states; interning of server states |
-//! | `election`, `voter` | elections: bounds and properties; one server |
-//! | `zab_bounds`, `zab`, `replica`, `ghost` | ZAB: bounds and properties; one server and its disk; history variables |
-//! | `peer`, `process` | whole peers: bounds and properties; one server and its disk |
-//! | `reduce`, `links` | ZAB: what the search may skip |
-//! | `voter_lists` | ZAB and peers: the voters before and after a change |
+
+// | file | contents |
+// |---|---|
+// | `search`, `seen`, `intern` | the search; visited states; interning of server states |
+// | `election`, `voter` | elections: bounds and properties; one server |
+// | `zab_bounds`, `zab`, `replica`, `ghost` | ZAB: bounds and properties; one server and its disk; history variables |
+// | `peer`, `process` | whole peers: bounds and properties; one server and its disk |
+// | `reduce`, `links` | ZAB: what the search may skip |
+// | `voter_lists` | ZAB and peers: the voters before and after a change |
 
 mod election;
 mod ghost;
