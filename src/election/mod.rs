@@ -1,5 +1,51 @@
 //! Leader election, as a pure state machine. This is ZooKeeper's fast leader election with seven rules of our own.
 //!
+//! # Example
+//!
+//! Three servers with empty logs elect the one with the largest id.
+//!
+//! ```
+//! use std::time::Duration;
+//!
+//! use quorate::election::{Election, ElectionConfig, ElectionOutput, Vote};
+//! use quorate::{Epoch, SeededRng, ServerId, Time, Zxid};
+//!
+//! let ids = [1, 2, 3].map(ServerId::new);
+//! let mut rng = SeededRng::seed_from_u64(7);
+//! let mut now = Time::ZERO;
+//! let mut servers = ids.map(|id| {
+//!     let mut election = Election::new(ElectionConfig::majority(id, ids), rng.fork());
+//!     election.start(now, Some(Vote { epoch: Epoch::ZERO, zxid: Zxid::ZERO, sid: id }));
+//!     election
+//! });
+//!
+//! let mut leaders = Vec::new();
+//! while leaders.len() < 3 {
+//!     now += Duration::from_millis(1);
+//!     for sender in 0..3 {
+//!         servers[sender].handle_timeout(now);
+//!         while let Some(output) = servers[sender].poll_output() {
+//!             match output {
+//!                 ElectionOutput::Send { to, notification } => {
+//!                     let receiver = ids.iter().position(|id| *id == to).unwrap();
+//!                     servers[receiver].handle_notification(now, ids[sender], notification);
+//!                 }
+//!                 ElectionOutput::Decided { leader, .. } => leaders.push(leader),
+//!                 _ => {}
+//!             }
+//!         }
+//!     }
+//! }
+//! assert_eq!(leaders, [ServerId::new(3); 3]);
+//! ```
+//!
+//! # What the host must do
+//!
+//! 1. Call [`Election::start`] at start-up, and whenever the server loses its role. The vote must describe the durable log.
+//! 2. After each input, carry out all [outputs](ElectionOutput). Call [`Election::handle_timeout`] when [`Election::poll_timeout`] is due.
+//! 3. Keep passing notifications after the decision. The answers let a restarted server find the leader.
+//! 4. Pass the decision [to ZAB](crate::zab#with-the-election). The election alone neither excludes a second leader nor notices a dead one.
+//!
 //! # How an election works
 //!
 //! A server without a leader is *looking*. It sends notifications to every voter. The notifications contain its vote
@@ -35,7 +81,7 @@
 //! 6. *The rule for bootstrapping restrains a candidate.* In a `Peer` or a `Consensus`, a server does not lead while a server of its
 //!    list has a better kind of data. Until it has served once, it also waits briefly for the servers that have not answered. Otherwise
 //!    a majority of empty servers could bootstrap a second ensemble. An observer may stand if it has a restored copy that the voters
-//!    lack. The private type `Restraint` has these terms.
+//!    lack.
 //! 7. *A server without a vote may begin to vote.* It may have become a voter in a change that it has missed, and the others may need
 //!    it for their quorum. So it votes when a candidate with a later epoch asks. If it has had a leader, it also votes when a candidate
 //!    whose history is at least as fresh still reaches no quorum after the grace period.

@@ -3,9 +3,47 @@
 //! [`Sessions`] is the replicated session table. [`SessionDeadlines`] and [`SessionOwners`] exist on
 //! the leader only. They track when each session expires, and which connection owns it.
 //!
-//! This module only reports which sessions have expired. The leader then closes them, and deletes their ephemerals,
-//! with one or more transactions. [`Sessions`] depends on the history alone and is equal on all replicas at the same
-//! zxid. A new leader gives every session a full timeout, and starts with an empty table of owners.
+//! # Example
+//!
+//! ```
+//! use std::time::Duration;
+//!
+//! use quorate::session::{SessionDeadlines, Sessions};
+//! use quorate::types::Password;
+//! use quorate::{SessionId, Time};
+//!
+//! // On every server, when it applies `Txn::CreateSession`:
+//! let id = SessionId::from_u64(1);
+//! let mut sessions = Sessions::new();
+//! sessions.create(id, 4_000, Password::new([7; 16]));
+//!
+//! // On the leader. The client sends one heartbeat, and then falls silent.
+//! let (stall_guard, max_excused) = (Duration::from_secs(1), Duration::from_secs(10));
+//! let mut deadlines = SessionDeadlines::new(stall_guard, max_excused);
+//! deadlines.insert(Time::ZERO, id, Duration::from_secs(4));
+//! deadlines.touch(Time::from_millis(500), id);
+//! while let Some(now) = deadlines.next_deadline() {
+//!     while let Some(expired) = deadlines.poll_expired(now) {
+//!         assert_eq!(now, Time::from_millis(4_500));
+//!         // The leader proposes `Txn::CloseSession`. On every server, when it applies that:
+//!         sessions.close(expired);
+//!     }
+//! }
+//! assert!(sessions.is_empty());
+//! ```
+//!
+//! # What the host must do
+//!
+//! 1. Change [`Sessions`] only when a [transaction](crate::types::Txn) is applied, so that all servers have the same table at the
+//!    same zxid. A session's id is the zxid of its `CreateSession`, and the leader draws its password at random.
+//! 2. On a new leader, create empty deadlines and owners, and [insert](SessionDeadlines::insert) every session with its full timeout.
+//!    From then on, insert each new session, and [remove](SessionDeadlines::remove) each closed one.
+//! 3. Pass the clients' heartbeats to the leader, which calls [`SessionDeadlines::touch`].
+//! 4. Call [`SessionDeadlines::poll_expired`] at each [deadline](SessionDeadlines::next_deadline). A longer pause can count as a stall,
+//!    and postpone every expiry.
+//! 5. To close a session, call [`Tree::prepare_close`](crate::tree::Tree::prepare_close), and propose `CloseSession` with the number of
+//!    paths that it returns. The tree deletes these ephemerals when it applies that transaction for the session.
+//! 6. Put [`Sessions::save`] into each snapshot.
 
 mod answers;
 mod deadlines;

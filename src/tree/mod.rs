@@ -6,6 +6,50 @@
 //! ([`Tree::apply`]). So all replicas have the same tree, the same answers and the same
 //! [`Change`](crate::types::Change)s. They verify this by comparing their [`Tree::digest`].
 //!
+//! # Example
+//!
+//! ```
+//! use quorate::tree::{OutstandingChanges, Tree, TreeLimits};
+//! use quorate::types::{Caller, Write};
+//! use quorate::{Acl, CreateMode, Epoch, SessionId, WallTime, Zxid};
+//!
+//! let mut tree = Tree::new(TreeLimits::default());
+//! let mut outstanding = OutstandingChanges::new();
+//! let caller = Caller { session: SessionId::from_u64(1), identities: Vec::new() };
+//! let (zxid, time) = (Zxid::new(Epoch::new(1), 1), WallTime::from_millis(0));
+//! let write = Write::Create {
+//!     path: "/colour".into(),
+//!     data: Some("red".into()),
+//!     acl: Acl::open(),
+//!     mode: CreateMode::PERSISTENT,
+//! };
+//!
+//! // On the leader:
+//! let txn = tree.prepare(&mut outstanding, &caller, zxid, time, &write)?;
+//! assert_eq!(tree.data("/colour"), None);
+//!
+//! // On every server, once the transaction is committed:
+//! let mut changes = Vec::new();
+//! tree.apply(zxid, caller.session, time, &txn, &mut changes)?;
+//! outstanding.retire(zxid);
+//! assert_eq!(tree.data("/colour"), Some("red".into()));
+//! # Ok::<(), quorate::Refusal>(())
+//! ```
+//!
+//! # What the host must do
+//!
+//! 1. Check that the caller's [session](crate::session) exists, and that its close is not proposed yet. The tree checks neither.
+//! 2. Prepare each write for the [zxid that it will get](crate::zab::Zab::next_zxid). Propose the transaction with its session and its
+//!    time, [encoded](crate::codec::encode) as you like. If your log reveals a zxid only at the delivery, propose the request instead,
+//!    and let every server take both steps then.
+//! 3. Propose a refusal too, as [`Txn::Refused`](crate::types::Txn::Refused). It may depend on writes that are never committed.
+//! 4. After each `apply`, [retire](OutstandingChanges::retire) its zxid, and pass its changes to the [watches](crate::watch).
+//!    Drop the outstanding changes when the leadership ends.
+//! 5. On the leader, delete containers and TTL nodes with [`Tree::nodes_to_reap`] and [`Tree::prepare_reap`].
+//! 6. Put [`Tree::save`] into each snapshot.
+//!
+//! # Snapshots and subtrees
+//!
 //! A snapshot contains the state at exactly one zxid, although it is written in steps while the tree changes: if a node
 //! changes before the snapshot has reached it, its old state is saved first. So after a restore, each further
 //! transaction is applied to the state that it was prepared against.

@@ -9,6 +9,66 @@
 //! primary-backup systems* (2011), with fixes for the bugs that ZooKeeper found later. Comments cite the issue at each
 //! fix. A *learner* is a follower or an observer. A *bid* is one attempt of a leader to establish an epoch.
 //!
+//! # Example
+//!
+//! A single voter is its own quorum, so it needs no network and no election. The repository's `examples/election_and_zab.rs` has
+//! three servers and a crash.
+//!
+//! ```
+//! use futures::executor::block_on;
+//! use quorate::storage::{MemoryStorage, Storage};
+//! use quorate::types::{Lineage, WriteBatch};
+//! use quorate::zab::{Zab, ZabConfig, ZabOutput};
+//! use quorate::{SeededRng, ServerId, Time};
+//!
+//! let (id, now) = (ServerId::new(1), Time::ZERO);
+//! let storage = MemoryStorage::new();
+//! let recovered = block_on(storage.recover())?;
+//! let rng = SeededRng::seed_from_u64(7);
+//! let mut zab = Zab::new(ZabConfig::majority(id, [id]), recovered, Lineage::default(), rng);
+//! zab.lead(now);
+//!
+//! let mut delivered = Vec::new();
+//! while let Some(output) = zab.poll_output() {
+//!     match output {
+//!         ZabOutput::Persist { ticket, op } => {
+//!             block_on(storage.write(WriteBatch { ops: vec![op] }))?;
+//!             zab.handle_persisted(now, ticket);
+//!         }
+//!         ZabOutput::Established { .. } => {
+//!             zab.propose("hello".into())?;
+//!         }
+//!         ZabOutput::Deliver { payload, .. } => delivered.push(payload),
+//!         _ => {}
+//!     }
+//! }
+//! assert_eq!(delivered, ["hello"]);
+//! # Ok::<(), Box<dyn std::error::Error>>(())
+//! ```
+//!
+//! # What the host must do
+//!
+//! 1. Give each start another seed. Restore the state up to the recovered log, as [`Zab::new`] describes.
+//! 2. After each input, carry out all [outputs](ZabOutput) in order. Each names the call that answers it. Report a write only once it
+//!    is durable, and stop the server if a write fails.
+//! 3. Pass messages to [`Zab::handle_message`]. Call [`Zab::handle_timeout`] when [`Zab::poll_timeout`] is due.
+//! 4. Serve clients only from `Established` or `Synced` until `LinkLost` or `SteppedDown`. A proposal that is not delivered by then may or may
+//!    not be committed.
+//! 5. Take [snapshots](Zab::handle_own_snapshot), each with its [lineage](Zab::lineage). Otherwise the log only grows.
+//! 6. Never start a majority of an existing ensemble with empty storages: they could bootstrap a second one.
+//!
+//! [`Consensus`](crate::consensus::Consensus) does much of this for you, and contains the election.
+//!
+//! ## With the election
+//!
+//! | when | the host |
+//! |---|---|
+//! | the server has no role, and [is settled](Zab::is_settled) | [starts](crate::election::Election::start) one election, with a vote from [`Zab::candidate`] |
+//! | the election outputs `Decided` | calls [`Zab::lead`] if this server was elected, and otherwise [`Zab::follow`] |
+//! | ZAB outputs `Established` or `Synced` | [updates the vote](crate::election::Election::update_vote) to `Vote { epoch, zxid: Zxid::new(epoch, 0), sid: leader }` |
+//! | ZAB outputs `SteppedDown` | [stops](crate::election::Election::stop) the election, and begins again at the first row; after `Conflict` or `EpochsExhausted`, it stops the server |
+//! | the voters have changed | passes [`Zab::quorum`] to [the election](crate::election::Election::set_quorum) |
+//!
 //! # The protocol
 //!
 //! ```text
