@@ -66,19 +66,34 @@
 //!
 //! # Three depths of use
 //!
-//! The [`election`], [`zab`], the [`tree`], [sessions](session) and [watches](watch) are pure state machines. They take
-//! inputs and the time, and return outputs such as "persist this" or "send that". A *host* carries those out. So the same
-//! code runs on any executor, and in the crate `quorate-sim`, which tests your service under repeatable faults.
+//! Everything that decides is a pure (sans-I/O) state machine. It takes inputs and the time, and returns outputs such as "persist this"
+//! or "send that". A *host* carries those out. So the same code runs on any executor, and in the crate `quorate-sim`, which tests your
+//! service under repeatable faults. All depths share the data in [`types`].
 //!
-//! 1. **`Server`** is the whole host for a tokio service, with files and encrypted links. Identical replicas find each
-//!    other. Processes without a server use `Client::connect`. This depth needs the feature `tokio`. Most users stop here.
-//! 2. **[`Node`]** is the host as one future, for any executor and a fixed list of servers. Implement
-//!    [`Transport`](transport::Transport) for your own network, or [`Storage`](storage::Storage) for your own disk, and pass
-//!    them to [`Node::start`]. Each trait has a conformance suite. [`FileStorage`](storage::FileStorage) and
-//!    [`SystemClock`](node::SystemClock) work on any executor, and `TcpTransport` on tokio. For tests there are
-//!    [`Hub`](transport::Hub) and [`MemoryStorage`](storage::MemoryStorage).
-//! 3. **The pure parts** are for a host of your own. [`Peer`](peer::Peer) is a whole server as one state machine.
-//!    [`Consensus`](consensus::Consensus) is only the election and ZAB: one ordered log of bytes.
+//! ## 1. `Server`: a quorum in a tokio service
+//!
+//! `Server` is the whole host, with files and encrypted links. It needs the feature `tokio`. Most users stop here.
+//!
+//! * [`client`], [`recipes`] and [`machine`] are what your code calls, and [`backup`] saves its data. They also work with a `Node`.
+#![cfg_attr(
+    feature = "tokio-no-provider",
+    doc = " * [`service`] starts and stops a whole service, and [`remote`] connects processes without a server."
+)]
+//!
+//! ## 2. `Node`: your own transport, storage or executor
+//!
+//! [`Node`] is the host as one future, for any executor and a fixed list of servers.
+//!
+//! * [`node`] has [`Node::start`], and a [`SystemClock`](node::SystemClock) for any executor.
+//! * [`transport`] has the trait for your network, `TcpTransport` for tokio, and a [`Hub`](transport::Hub) for tests.
+//! * [`storage`] has the trait for your disk, [`FileStorage`](storage::FileStorage) for any executor, and
+//!   [`MemoryStorage`](storage::MemoryStorage) for tests. Both traits have a conformance suite.
+//!
+//! ## 3. The pure parts: your own loop
+//!
+//! * [`peer`] is a whole server as one state machine. [`consensus`] is only the election and ZAB: one ordered log of bytes.
+//! * [`election`], [`zab`], [`tree`], [`session`] and [`watch`] are the five parts. Each page has a program, and the host's duties.
+//! * [`quorum`] decides which servers are enough, and [`codec`] encodes messages and records.
 //!
 //! # Features
 //!
