@@ -25,6 +25,7 @@ pub struct Backup {
     thread: DiskThread,
 }
 
+/// # Backups
 impl Node {
     /// Starts a backup of the ensemble: the state that this server has now. The server reads it from its storage, and
     /// continues to serve.

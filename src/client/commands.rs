@@ -21,6 +21,7 @@ use crate::types::{
 /// The pause before a request is sent again to a machine that has its node, but is not in effect yet.
 const RETRY_DELAY: Duration = Duration::from_millis(50);
 
+/// # Machines
 impl Client {
     /// Returns a handle to the [`Machine`] with this name. This process needs only its type, not a server.
     ///

@@ -6,6 +6,7 @@ use super::{Call, Client, ClientError};
 use crate::peer::{Answer, ReadLevel, Request};
 use crate::types::{EntryPage, Query, RequestPath};
 
+/// # Children with their data
 impl Client {
     /// Reads a page of a node's children with their data, in the byte order of their names. Children that the client may not
     /// read are left out.

@@ -5,6 +5,7 @@ use super::{Call, Client, ClientError};
 use crate::peer::{Answer, CONFIG, Ensemble, EnsembleError, MemberChange, Request};
 use crate::types::{ErrorCode, ReadResult, Zxid};
 
+/// # Members
 impl Client {
     /// Changes the members of the ensemble. Resolves when the change is complete, and returns the new list of members.
     ///

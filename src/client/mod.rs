@@ -148,6 +148,7 @@ impl Drop for Handle {
     }
 }
 
+/// # Creation and defaults
 impl Client {
     /// Creates a client for these servers, and the future that drives the client. Spawn the future on any executor.
     ///
@@ -250,7 +251,10 @@ impl Client {
     pub fn with_persistent_parents(&self) -> Self {
         Self { keeps_parents: true, ..self.clone() }
     }
+}
 
+/// # The session
+impl Client {
     /// Waits until the client is connected to a server and has a session. Returns the session id.
     ///
     /// # Errors
@@ -381,7 +385,10 @@ impl Client {
     pub fn last_seen(&self) -> Zxid {
         self.handle.shared.last_seen()
     }
+}
 
+/// # Writes
+impl Client {
     /// Creates a node with a copy of `data`. With [`sequential`](Create::sequential), a sequence number is appended to
     /// `path`.
     ///
@@ -434,7 +441,10 @@ impl Client {
     pub fn write(&self, write: Write) -> Call<WriteResult> {
         writes::write(self.clone(), write, Some)
     }
+}
 
+/// # Reads and watches
+impl Client {
     /// Reads the data and the stat of a node.
     pub fn get(&self, path: impl Into<RequestPath>) -> WatchableRead<NodeData> {
         WatchableRead(ReadCall::new(self, Read::Get { path: path.into() }, reads::data))
@@ -480,7 +490,10 @@ impl Client {
             outcome.accepted().map(|_| zxid)
         })
     }
+}
 
+/// # Authentication and closing
+impl Client {
     /// Authenticates the client, now and after every reconnect. The only scheme is `digest`, with
     /// credentials of the form `user:password`. A client of a remote server sends them over the network, so use TLS.
     /// Credentials of more than 4 KiB are refused with `BadArguments`.

@@ -17,6 +17,7 @@ use super::{Client, ClientError, Walk, WatchItem, WatchStream};
 use crate::peer::{Answer, ReadLevel};
 use crate::types::{ErrorCode, Identity, NodeChange, Query, RequestPath, ZnodePath, Zxid};
 
+/// # Subtrees
 impl Client {
     /// Returns a stream that gives the node at `path` with all its descendants, and then every change of these nodes with
     /// its data. The node need not exist.

@@ -313,6 +313,7 @@ impl IntoFuture for DeleteTree {
     }
 }
 
+/// # Creating or replacing
 impl Client {
     /// Creates a persistent node, or replaces its data if it exists, in one transaction. Returns its stat. The parent must
     /// exist. A new node gets the [default ACL](Self::with_default_acl); an existing one keeps its ACL and its lifetime.

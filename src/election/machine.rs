@@ -70,6 +70,7 @@ pub enum ElectionOutput {
     },
 }
 
+/// # Configuration, start and stop
 impl Election {
     /// Creates an idle machine in round 0. Rounds are not stored: a server that restarts adopts the round of the other servers.
     #[must_use]
@@ -170,7 +171,10 @@ impl Election {
         self.vote = Some(vote);
         self.events.push_back(ElectionOutput::Decided { leader: vote.sid, round: self.round });
     }
+}
 
+/// # Inputs and outputs
+impl Election {
     /// Handles a notification from `from`. The transport guarantees that `from` is the sender.
     ///
     /// Drops the notification if it is inconsistent, or comes from an unknown server or from this server itself.
@@ -309,7 +313,10 @@ impl Election {
             looking.returns_at(),
         ])
     }
+}
 
+/// # State
+impl Election {
     /// Returns the state of the server. This is [`Looking`](ServerState::Looking) before the first start too.
     #[must_use]
     pub fn state(&self) -> ServerState {

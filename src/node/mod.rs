@@ -133,6 +133,7 @@ struct Shared {
     clock: Arc<dyn Clock>,
 }
 
+/// # Start
 impl Node {
     /// Prepares a server. It starts when the future is first polled.
     ///
@@ -219,7 +220,10 @@ impl Node {
         listener(self.shared.config.peer.ensemble.voter_ids().collect());
         self.shared.voters_listener.get_or_init(|| listener);
     }
+}
 
+/// # While it runs
+impl Node {
     /// Returns the id of the server.
     #[must_use]
     pub fn server(&self) -> ServerId {
@@ -503,7 +507,10 @@ impl Node {
         }
         events
     }
+}
 
+/// # Shutdown and connections
+impl Node {
     /// Asks the server to stop. The server accepts no more requests, waits for the writes in progress, and disconnects
     /// its clients. Its future then returns `Ok`.
     ///

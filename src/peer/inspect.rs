@@ -88,6 +88,7 @@ impl ListCursor {
     }
 }
 
+/// # Details for operators
 impl Peer {
     /// Returns the details in one step. Use [`list_more`](Self::list_more) to build long lists in several steps.
     #[must_use]

@@ -161,6 +161,7 @@ pub enum PeerError {
     Machine(#[from] MachineError),
 }
 
+/// # Start
 impl Peer {
     /// Creates a peer from its durable state. It starts to look for a leader. `state` is the state that
     /// [`StateRestore`] built from the snapshot named in `recovered`, or `None` if there is no snapshot.
@@ -216,7 +217,10 @@ impl Peer {
     pub fn replay(&mut self, entries: Vec<LogEntry>) {
         self.replay_decoded(DecodedEntries::decode(entries));
     }
+}
 
+/// # Inputs and outputs
+impl Peer {
     /// Handles an input. Call [`poll_output`](Self::poll_output) to get the resulting outputs.
     pub fn handle_input(&mut self, now: Now, input: Input) {
         self.core.now = now;
@@ -360,7 +364,10 @@ impl Peer {
         ];
         Time::earliest(due)
     }
+}
 
+/// # State and shutdown
+impl Peer {
     /// Returns the status of the server.
     #[must_use]
     pub fn status(&self, now: Now) -> Status {

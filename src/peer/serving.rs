@@ -12,6 +12,7 @@ use super::{NotServing, Peer, PeerEvent, Request, SessionRequest};
 /// The largest number of sessions in one report to the leader.
 const MAX_TOUCHED: usize = 100_000;
 
+/// # Capacity
 impl Peer {
     pub(super) fn is_serving(&self) -> bool {
         self.core.protocol.is_serving()

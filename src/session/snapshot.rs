@@ -22,6 +22,7 @@ pub(crate) enum SessionRecord {
     Answer { session: SessionId, request: NumberedRequest, recorded: RecordedAnswer },
 }
 
+/// # Snapshots
 impl Sessions {
     /// Returns the table as bytes with a checksum, for a snapshot. They contain the passwords. The sessions stay as they are.
     #[must_use]

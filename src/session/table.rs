@@ -30,6 +30,7 @@ pub struct Sessions {
     intact: bool,
 }
 
+/// # Applying transactions
 impl Sessions {
     /// Creates an empty table, the state before the first transaction.
     #[must_use]
@@ -87,7 +88,10 @@ impl Sessions {
         let after = session.answers_digest(id);
         self.digest = self.digest.wrapping_sub(before).wrapping_add(after);
     }
+}
 
+/// # State
+impl Sessions {
     /// Returns the answer to a numbered write, if it is stored.
     #[must_use]
     pub fn recorded_answer(&self, id: SessionId, request: RequestId) -> Option<&RecordedAnswer> {

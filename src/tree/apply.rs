@@ -14,6 +14,7 @@ use super::node::{Kind, NewNode, NodeId, Revision};
 use super::quota::{self, QuotaLimits, Usage};
 use super::tree::Tree;
 
+/// # Applying transactions
 impl Tree {
     /// Applies one transaction atomically. Appends one [`Change`] to `changes` for each node that is created, is
     /// deleted or gets new data, in the order of these changes. Setting an ACL appends none. If a subtree is deleted,

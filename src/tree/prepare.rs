@@ -48,6 +48,7 @@ const DATA_PER_UNIT: usize = 64;
 /// How many pairs of an ACL entry and an identity are compared for one unit of work.
 const COMPARED_PER_UNIT: usize = 16;
 
+/// # Preparing writes on the leader
 impl Tree {
     /// Checks `write` on the leader, and returns the transaction to propose as `zxid` at `time`. The check assumes that
     /// all outstanding transactions are applied. The new transaction is added to `outstanding`.

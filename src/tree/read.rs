@@ -12,6 +12,7 @@ use super::quota::{self, Usage};
 use super::slab::TEXT_PER_VISIT;
 use super::tree::Tree;
 
+/// # Reads of clients
 impl Tree {
     /// Answers a read from the current state. The cost is proportional to the size of the result, except that listing
     /// ephemerals visits all ephemerals of the session, whatever the prefix.

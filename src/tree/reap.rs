@@ -9,6 +9,7 @@ use super::node::{Kind, Node, NodeId};
 use super::outstanding::{NodeView, OutstandingChanges};
 use super::tree::Tree;
 
+/// # Containers and TTL nodes
 impl Tree {
     /// Returns the paths of containers and TTL nodes that are due for removal at `now`. Returns at most `limit` paths, or fewer
     /// if they are long. The paths are sorted by due time, earliest first. The list may include nodes that an outstanding

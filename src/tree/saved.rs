@@ -11,6 +11,7 @@ use super::tree::Tree;
 /// The last byte is the version of the format.
 const MAGIC: [u8; 4] = *b"QTR\x01";
 
+/// # Snapshots
 impl Tree {
     /// Returns all nodes as bytes with a checksum, for a snapshot. The nodes stay as they are. It visits each of them, so it
     /// takes long for a large tree.

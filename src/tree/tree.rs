@@ -46,6 +46,7 @@ pub struct Tree {
     pub(super) intact: bool,
 }
 
+/// # Creation and state
 impl Tree {
     /// Creates the initial tree, to which no transaction has been applied. It contains `/`, `/zookeeper` and
     /// `/zookeeper/quota`, which are open to everyone, and `/zookeeper/config`, which everyone may read.

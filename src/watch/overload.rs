@@ -87,6 +87,7 @@ impl EventLimiter {
     }
 }
 
+/// # Overload
 impl Watches {
     /// Forgets clients, with all their watches, until these changes cause at most `limit` events. The client with the
     /// most events is forgotten first; in a tie, the newest client is chosen. Keeps the client `spared` and all clients

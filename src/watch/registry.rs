@@ -77,6 +77,7 @@ impl Readers {
     }
 }
 
+/// # Registering and removing
 impl Watches {
     /// Creates a registry without watches.
     #[must_use]
@@ -168,7 +169,10 @@ impl Watches {
     pub fn needs_clean_up(&self) -> bool {
         !self.gone.is_empty()
     }
+}
 
+/// # Firing
+impl Watches {
     /// Calls `notify` for each event that `changes` trigger, in order. `notify` gets the event's recipients, sorted.
     /// One-shot watches that match are removed. Returns the number of watchers, summed over all events, including those
     /// without permission.
@@ -218,7 +222,10 @@ impl Watches {
         self.previous_recipients.clear();
         watchers
     }
+}
 
+/// # State
+impl Watches {
     /// Returns whether the client has a watch at `path` whose kind matches `target`.
     #[must_use]
     pub fn has(&self, client: ClientId, path: &str, target: WatchTarget) -> bool {

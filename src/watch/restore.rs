@@ -21,6 +21,7 @@ pub struct WatchesToRestore {
     pub recursive: Vec<ZnodePath>,
 }
 
+/// # Reconnects
 impl Watches {
     /// Restores the watches of a client that has reconnected, like ZooKeeper's `SetWatches2`.
     ///

@@ -10,6 +10,7 @@ use crate::types::{EnsembleId, Epoch, Membership, ServerId, Zxid};
 use super::output::{LearnerProgress, ZabRole};
 use super::{RoleState, Zab};
 
+/// # State
 impl Zab {
     /// Returns the zxid of the next proposal, or `None` if this server cannot propose.
     #[must_use]

@@ -233,6 +233,7 @@ enum RoleState {
     Learner(Box<Learner>),
 }
 
+/// # Start, roles and members
 impl Zab {
     /// Creates a server without a role, with the `recovered` history. The entries in `recovered.log` are delivered once
     /// they are known to be committed. The caller must itself apply any entries between the snapshot and
@@ -342,7 +343,10 @@ impl Zab {
         self.end_role(now);
         Some(successor)
     }
+}
 
+/// # Inputs from the network and the storage
+impl Zab {
     /// Handles a message. The transport guarantees that it comes from `from`.
     pub fn handle_message(&mut self, now: Time, from: ServerId, message: ZabMessage) {
         self.core.advance(now);
@@ -450,7 +454,10 @@ impl Zab {
             learner.handle_chunk_saved(&mut self.core, &saved);
         }
     }
+}
 
+/// # Snapshots
+impl Zab {
     /// Returns the last entry of each epoch up to `zxid`, which must be in the history. Store the result with the snapshot at `zxid`.
     #[must_use]
     pub fn lineage(&self, zxid: Zxid) -> Lineage {
@@ -524,22 +531,10 @@ impl Zab {
             self.core.persist(LogOp::PurgeUpTo(purge));
         }
     }
+}
 
-    /// Reports an invalid payload in a [request](ZabOutput::Forwarded) or a [reply](ZabOutput::Replied) of `peer`. The
-    /// link to `peer` is reset, so that callers waiting for a reply learn that none will come.
-    pub fn reject(&mut self, now: Time, peer: ServerId, what: String) {
-        self.core.advance(now);
-        self.core.dirty = true;
-        match &mut self.role {
-            RoleState::Leader(leader) => leader.expel(&mut self.core, peer, what),
-            RoleState::Learner(learner) if learner.leader() == peer => {
-                self.core.misbehaved(peer, what);
-                learner.reset(&mut self.core, "the leader misbehaved");
-            }
-            RoleState::Learner(_) | RoleState::Idle => {}
-        }
-    }
-
+/// # Time and outputs
+impl Zab {
     /// Handles all deadlines that have passed. Does nothing if none has.
     pub fn handle_timeout(&mut self, now: Time) {
         self.core.advance(now);
@@ -615,7 +610,10 @@ impl Zab {
     pub(crate) fn poll_delivery(&mut self) -> Option<ZabOutput> {
         self.core.next_delivery()
     }
+}
 
+/// # Proposals, requests and feature levels
+impl Zab {
     /// Proposes `payload` and returns its zxid. Any number of proposals may be in progress. Leader only.
     ///
     /// # Errors
@@ -648,6 +646,21 @@ impl Zab {
     pub fn reply_urgent(&mut self, to: ServerId, payload: Bytes) {
         if let RoleState::Leader(leader) = &self.role {
             leader.reply_urgent(&mut self.core, to, payload);
+        }
+    }
+
+    /// Reports an invalid payload in a [request](ZabOutput::Forwarded) or a [reply](ZabOutput::Replied) of `peer`. The
+    /// link to `peer` is reset, so that callers waiting for a reply learn that none will come.
+    pub fn reject(&mut self, now: Time, peer: ServerId, what: String) {
+        self.core.advance(now);
+        self.core.dirty = true;
+        match &mut self.role {
+            RoleState::Leader(leader) => leader.expel(&mut self.core, peer, what),
+            RoleState::Learner(learner) if learner.leader() == peer => {
+                self.core.misbehaved(peer, what);
+                learner.reset(&mut self.core, "the leader misbehaved");
+            }
+            RoleState::Learner(_) | RoleState::Idle => {}
         }
     }
 

@@ -16,6 +16,7 @@ pub struct SimServer {
     id: ServerId,
 }
 
+/// # Faults and restarts
 impl SimServer {
     pub(crate) fn new(world: World, id: ServerId) -> Self {
         Self { world, id }
@@ -134,7 +135,10 @@ impl SimServer {
             }
         }
     }
+}
 
+/// # State
+impl SimServer {
     /// Returns whether the process is running. A paused process counts as running.
     #[must_use]
     pub fn is_running(&self) -> bool {

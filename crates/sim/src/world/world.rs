@@ -98,6 +98,7 @@ pub(crate) struct WorldState {
     faults: BTreeMap<&'static str, u64>,
 }
 
+/// # Creation
 impl World {
     /// Creates a world of three servers on a good network, and starts the servers.
     #[must_use]
@@ -173,7 +174,10 @@ impl World {
     pub fn seed(&self) -> u64 {
         self.inner.seed
     }
+}
 
+/// # Time and tasks
+impl World {
     /// Returns the virtual time since the world was created.
     #[must_use]
     pub fn now(&self) -> Time {
@@ -211,7 +215,10 @@ impl World {
     ) -> JoinHandle<T> {
         self.inner.executor.spawn(Actor::World, "task", future)
     }
+}
 
+/// # Servers and clients
+impl World {
     /// Returns all servers, voters first.
     #[must_use]
     pub fn servers(&self) -> Vec<SimServer> {
@@ -313,7 +320,10 @@ impl World {
     pub fn client(&self) -> quorate::client::Client {
         self.process().client()
     }
+}
 
+/// # Running, and the trace
+impl World {
     /// Runs the world until `future` completes, and returns its result.
     ///
     /// # Errors
