@@ -55,7 +55,9 @@
 //! 4. Serve clients only from `Established` or `Synced` until `LinkLost` or `SteppedDown`. A proposal that is not delivered by then may or may
 //!    not be committed.
 //! 5. Take [snapshots](Zab::handle_own_snapshot), each with its [lineage](Zab::lineage). Otherwise the log only grows.
-//! 6. Never start a majority of an existing ensemble with empty storages: they could bootstrap a second one.
+//! 6. Decide when to bootstrap. A server votes only if its storage reports [`Intact`](crate::types::DiskState::Intact), or a leader
+//!    has synchronised it. So format the storages of a new ensemble, but never one that replaces a lost disk: a majority of those
+//!    could bootstrap a second ensemble.
 //!
 //! [`Consensus`](crate::consensus::Consensus) does much of this for you, and contains the election.
 //!
