@@ -21,6 +21,7 @@ pub struct ZabConfig {
     /// All members: voters and observers. [`set_members`](super::Zab::set_members) replaces them.
     pub members: BTreeSet<ServerId>,
     /// Has no effect: a server never leaves its ensemble because of its configuration.
+    #[doc(hidden)]
     pub standalone: bool,
     /// The interval between two heartbeats of a leader.
     pub heartbeat: Duration,

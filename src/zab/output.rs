@@ -189,6 +189,7 @@ pub enum ZabEvent {
     /// Only these voters form quorums from now on.
     NewVoters(VoterList),
     /// Never occurs: a server does not leave its ensemble because of its configuration.
+    #[doc(hidden)]
     BecameStandalone(Membership),
     /// A voter lacks writes that it has acknowledged, probably because its disk was restored from an older image. It
     /// does not count towards a quorum until a quorum of other servers has a leader, and that leader has synchronised it.
