@@ -6,6 +6,7 @@ use std::sync::LazyLock;
 use syn::visit::{self, Visit};
 use syn::{Attribute, Item, UseTree, Visibility};
 
+use crate::list::entries;
 use crate::repository::{read, root};
 
 static CRATES: LazyLock<[Crate; 5]> = LazyLock::new(|| {
@@ -13,14 +14,13 @@ static CRATES: LazyLock<[Crate; 5]> = LazyLock::new(|| {
 });
 
 #[test]
-fn files_and_folders_import_each_other_only_where_the_architecture_gives_a_reason() {
+fn files_and_folders_import_each_other_only_where_the_list_gives_a_reason() {
     let found: BTreeSet<_> =
         CRATES.iter().flat_map(|it| [it.file_cycles(), it.folder_cycles()]).flatten().collect();
-    let architecture = read("ARCHITECTURE.md");
-    let rows = architecture.lines().skip_while(|line| !line.starts_with("| import cycle |")).skip(2);
+    let cycles = entries("tests/docs/import_cycles.txt");
     let explained: BTreeSet<_> =
-        rows.map_while(|row| Some(row.split('|').nth(1)?.trim().replace('`', ""))).collect();
-    assert_eq!(found, explained, "the cycles in the code (left) differ from those in ARCHITECTURE.md");
+        cycles.iter().filter(|it| !it.values("reason").is_empty()).map(|it| it.name().to_owned()).collect();
+    assert_eq!(found, explained, "the cycles in the code (left) differ from those in import_cycles.txt");
 }
 
 #[test]

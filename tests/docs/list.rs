@@ -1,4 +1,4 @@
-//! Parses `scenarios.txt` and `invariants.txt`.
+//! Parses the lists in this folder, such as `scenarios.txt`.
 
 use crate::repository::read;
 
