@@ -19,6 +19,9 @@ use super::story;
 const SLOW_WRITE: Duration = Duration::from_secs(1);
 
 /// How long the outages of a majority may last in all. That covers a failing leader and three failing bids.
+///
+/// Two cases of `docs/reference/limits.md` exceed it. In four of 10,000 worlds, such as the seed 9600239, two faulty voters win
+/// several elections in a row. In the seed 9603590, a leader that gets no urgent frames stays.
 const OUTAGE_LIMIT: Duration = Duration::from_secs(10);
 
 /// When the last leader must be found. A hand-over may have to wait for a doubled cool-down.
