@@ -36,6 +36,8 @@ pub use crate::transport::links::trust::explain_io as explain_tls;
 #[cfg(feature = "tokio-no-provider")]
 pub use crate::transport::links::trust::{host_verifier, own_certificate};
 #[cfg(feature = "tokio-no-provider")]
+pub use crate::transport::links::validity::Validity;
+#[cfg(feature = "tokio-no-provider")]
 pub use crate::transport::links::{Incoming, StreamNetwork, connect_in_turn, frames::Stream};
 pub use crate::tree::memory_faults::MemoryFault;
 pub use crate::types::address::{AddressParts, leading_host};

@@ -16,7 +16,6 @@ use crate::backup::import;
 use crate::config::{ClientTlsSettings, Parsed, ServerPlan, ServerSettings, Store, Stores};
 use crate::console;
 use crate::error::RunError;
-use crate::run;
 use crate::security::stores::{Pem, read_authorities};
 use crate::security::{login, trial};
 use crate::setup::{self, Setup};
@@ -196,17 +195,17 @@ impl Report {
             [file].into_iter().chain(password_file).chain(&stores.key).for_each(|file| self.has_read(file));
         }
         let (now, file) = (Timestamp::now().as_second(), stores.own.file.display());
-        if now < pem.own_validity.0 {
+        if now < pem.own_validity.from {
             self.problem(format!("the certificate in {file} is not valid yet; check the clocks"));
         }
-        if let Some(warning) = run::expiry_warning(pem.validity, now) {
+        if let Some(warning) = pem.validity.expiry_warning(now) {
             let which = if pem.validity == pem.own_validity {
                 "the certificate"
             } else {
                 "an authority of the certificate"
             };
             let text = format!("{which} in {file} {warning}; renew it");
-            if pem.own_validity.1 < now { self.problem(text) } else { self.note(text) }
+            if pem.own_validity.until < now { self.problem(text) } else { self.note(text) }
         }
         Some(pem)
     }

@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
 use jiff::Timestamp;
+use quorate::hooks::Validity;
 use quorate_zookeeper::ClientTls;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::task::spawn_blocking;
@@ -15,7 +16,6 @@ use tokio::time::timeout;
 use crate::config::{ClientTlsSettings, Stores};
 use crate::error::RunError;
 use crate::input::{self, MAX_STORE_LEN};
-use crate::security::chain::Validity;
 use crate::security::login::Keytab;
 use crate::security::stores::Pem;
 
@@ -112,7 +112,7 @@ impl Certificates {
                 let Ok(checked) = spawn_blocking(check).await else { return };
                 self = checked;
                 expiry.store(
-                    self.ports.iter().map(|port| port.validity.1).min().unwrap_or(0),
+                    self.ports.iter().map(|port| port.validity.until).min().unwrap_or(0),
                     Ordering::Relaxed,
                 );
                 is_forced = timeout(CHECK_INTERVAL, next(hangup.as_mut())).await.is_ok();
@@ -137,9 +137,9 @@ impl Port {
         let now = Timestamp::now().as_second();
         // The store may have another key, which is still valid.
         let has_successor = || {
-            self.validity.1 < now
+            self.validity.until < now
                 && Pem::read(&self.stores)
-                    .is_ok_and(|pem| pem.own_validity.1 >= now && pem.validity != self.validity)
+                    .is_ok_and(|pem| pem.own_validity.until >= now && pem.validity != self.validity)
         };
         if self.hash != hash || is_forced || has_successor() {
             self.hash = hash;
@@ -153,7 +153,7 @@ impl Port {
                 ),
             }
         }
-        if let Some(warning) = expiry_warning(self.validity, now).filter(|_| self.last_warning + DAY <= now) {
+        if let Some(warning) = self.validity.expiry_warning(now).filter(|_| self.last_warning + DAY <= now) {
             self.last_warning = now;
             tracing::warn!(
                 "a certificate in the chain for {peers} {warning}; renew {}",
@@ -161,13 +161,6 @@ impl Port {
             );
         }
     }
-}
-
-/// Returns a warning if a certificate is in the last fifth of its life, and has less than 30 days left.
-pub(crate) fn expiry_warning((from, until): Validity, now: i64) -> Option<String> {
-    let verb = if until < now { "has expired" } else { "expires" };
-    (until - now < (30 * DAY).min((until - from) / 5))
-        .then(|| format!("{verb} at {}", Timestamp::from_second(until).unwrap_or_default()))
 }
 
 fn hash(Stores { own, key, trusted }: &Stores) -> u64 {
@@ -179,18 +172,4 @@ fn hash_of<'a>(files: impl IntoIterator<Item = &'a PathBuf>) -> u64 {
     let mut hasher = DefaultHasher::new();
     files.into_iter().for_each(|file| input::read(file, MAX_STORE_LEN).ok().hash(&mut hasher));
     hasher.finish()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn warning_begins_late_enough_for_short_certificates_and_early_enough_for_long_ones() {
-        for (days, age, warns) in
-            [(365, 334, false), (365, 336, true), (10, 7, false), (10, 9, true), (10, 11, true)]
-        {
-            assert_eq!(expiry_warning((0, days * DAY), age * DAY).is_some(), warns, "{age} of {days} days");
-        }
-    }
 }

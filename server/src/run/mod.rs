@@ -22,7 +22,6 @@ use std::process::ExitCode;
 use crate::log_writer;
 use crate::setup::Setup;
 
-pub(crate) use certificates::expiry_warning;
 pub(crate) use clients::hold_client_ports;
 pub use logging::LogFormat;
 pub(crate) use peers::security as peer_security;

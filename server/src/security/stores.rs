@@ -7,10 +7,11 @@ use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use p12_keystore::{KeyStore, KeyStoreEntry, Pkcs12ImportPolicy};
 use pkcs8::EncryptedPrivateKeyInfoRef;
+use quorate::hooks::Validity;
 use quorate::transport::tcp::TlsConfig;
 use quorate_zookeeper::{ClientTls, ClientTlsConfig};
 
-use super::chain::{self, Validity};
+use super::chain;
 use super::{Content, DAMAGED, WRONG_PASSWORD, jks};
 use crate::config::{ClientAuth, ClientTlsSettings, Properties, Store, Stores};
 use crate::error::RunError;
@@ -43,15 +44,17 @@ impl Pem {
             return Err(unusable(stores.key.as_ref().unwrap_or(&own.file), cause));
         };
         let authorities = stores.trusted.as_ref().map(trusted_certificates).transpose()?;
-        let validity = chain::shortest_validity(&content.chain, authorities.as_deref().unwrap_or_default());
-        let validities =
-            validity.zip(content.chain.get(..1).and_then(|own| chain::shortest_validity(own, &[])));
-        let (validity, own_validity) =
-            validities.ok_or_else(|| unusable(&own.file, "it has no certificate for its key"))?;
+        let authorities = authorities.map(|all| encode(CERTIFICATE, &all));
+        let Some(own_validity) = content.chain.first().and_then(|own| chain::validity(own)) else {
+            return Err(unusable(&own.file, "it has no certificate for its key"));
+        };
+        let chain = encode(CERTIFICATE, &content.chain);
+        let validity =
+            Validity::of_chain(&chain, authorities.as_deref().unwrap_or_default()).unwrap_or(own_validity);
         Ok(Self {
-            chain: encode(CERTIFICATE, &content.chain),
+            chain,
             key: encode(content.key_label.as_deref().unwrap_or(KEY), std::slice::from_ref(key)),
-            authorities: authorities.map(|all| encode(CERTIFICATE, &all)),
+            authorities,
             validity,
             own_validity,
         })

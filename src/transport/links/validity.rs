@@ -1,0 +1,114 @@
+//! When certificates are valid, and when their renewal is due.
+
+use std::time::Duration;
+
+use der::DateTime;
+use rustls::pki_types::CertificateDer;
+use rustls::pki_types::pem::PemObject as _;
+
+use super::certificate::Certificate;
+
+/// A day, in seconds.
+pub(crate) const DAY: i64 = 24 * 60 * 60;
+
+/// The period in which a certificate is valid. All times are in seconds since 1970.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct Validity {
+    /// The first second.
+    pub from: i64,
+    /// The last second.
+    pub until: i64,
+}
+
+impl Validity {
+    /// Creates a period that includes both ends.
+    #[must_use]
+    pub const fn new(from: i64, until: i64) -> Self {
+        Self { from, until }
+    }
+
+    /// Returns the validity of the certificate that expires first, on the way from the first of `chain` to its authority. Of several
+    /// certificates for one issuer, the one that lasts longest counts.
+    ///
+    /// Both arguments are in PEM. Returns `None` if the first certificate cannot be read.
+    #[must_use]
+    pub fn of_chain(chain: &[u8], authorities: &[u8]) -> Option<Self> {
+        let mut chain = parse_each(chain);
+        let mut current = chain.next()??;
+        let mut others: Vec<_> = chain.chain(parse_each(authorities)).flatten().collect();
+        let mut shortest = Self::of(&current);
+        while !current.names_as_issuer(&current) {
+            let issuers = others.extract_if(.., |other| current.names_as_issuer(other));
+            let Some(issuer) = issuers.max_by_key(|issuer| Self::of(issuer).until) else { break };
+            shortest = std::cmp::min_by_key(shortest, Self::of(&issuer), |validity| validity.until);
+            current = issuer;
+        }
+        Some(shortest)
+    }
+
+    fn of(certificate: &Certificate) -> Self {
+        let (from, until) = certificate.validity();
+        Self::new(from.cast_signed(), until.cast_signed())
+    }
+
+    /// Returns whether the certificate is valid at `now`.
+    #[must_use]
+    pub fn contains(self, now: i64) -> bool {
+        (self.from..=self.until).contains(&now)
+    }
+
+    /// Returns a warning if the certificate is in the last fifth of its life, and has less than 30 days left.
+    #[must_use]
+    pub fn expiry_warning(self, now: i64) -> Option<String> {
+        let notice = (30 * DAY).min((self.until - self.from) / 5);
+        let verb = if self.until < now { "has expired" } else { "expires" };
+        (self.until - now < notice).then(|| format!("{verb} at {}", date(self.until)))
+    }
+}
+
+/// Formats a time as in RFC 3339.
+pub(crate) fn date(time: i64) -> String {
+    let since_1970 = Duration::from_secs(time.try_into().unwrap_or(0));
+    DateTime::from_unix_duration(since_1970).unwrap_or(DateTime::INFINITY).to_string()
+}
+
+fn parse_each(pem: &[u8]) -> impl Iterator<Item = Option<Certificate>> {
+    CertificateDer::pem_slice_iter(pem).map_while(Result::ok).map(|der| Certificate::parse(&der))
+}
+
+#[cfg(test)]
+mod tests {
+    use rcgen::{CertificateParams, CertifiedIssuer, DnType, KeyPair, date_time_ymd};
+
+    use super::*;
+
+    #[test]
+    fn warning_begins_late_enough_for_short_certificates_and_early_enough_for_long_ones() {
+        for (days, age, warns) in
+            [(365, 334, false), (365, 336, true), (10, 7, false), (10, 9, true), (10, 11, true)]
+        {
+            let warning = Validity::new(0, days * DAY).expiry_warning(age * DAY);
+            assert_eq!(warning.is_some(), warns, "{age} of {days} days");
+        }
+    }
+
+    #[test]
+    fn chain_ends_with_its_own_authority_unless_that_was_renewed() {
+        let key = KeyPair::generate().unwrap();
+        let params = |name: &str, year| {
+            let mut params = CertificateParams::default();
+            params.distinguished_name.push(DnType::CommonName, name);
+            params.not_after = date_time_ymd(year, 1, 1);
+            params
+        };
+        let [other, old, renewed] = [("other", 2010), ("own", 2020), ("own", 2040)]
+            .map(|(name, year)| CertifiedIssuer::self_signed(params(name, year), &key).unwrap());
+        let chain = params("server", 2030).signed_by(&key, &old).unwrap().pem();
+        let end = |authorities: String| {
+            date(Validity::of_chain(chain.as_bytes(), authorities.as_bytes()).unwrap().until)
+        };
+        assert_eq!(end(other.pem() + &old.pem()), "2020-01-01T00:00:00Z");
+        assert_eq!(end(old.pem() + &renewed.pem()), "2030-01-01T00:00:00Z");
+    }
+}
