@@ -18,6 +18,8 @@ use crate::zab::Zab;
 pub use crate::client::observer::{ClientEvent, ClientObserver, Observers, observe_clients};
 pub use crate::load::Pacer;
 pub use crate::load::limits::ZOOKEEPER_DECODING;
+#[cfg(feature = "tokio-no-provider")]
+pub use crate::node::expiry::ExpiryAlarm;
 pub use crate::node::frames::{FrameEncoder, decode_message};
 pub use crate::node::host_state::ShardEvent;
 #[cfg(feature = "tokio-no-provider")]

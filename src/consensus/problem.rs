@@ -288,4 +288,16 @@ pub enum EnsembleProblem {
         /// Where the storage is.
         location: String,
     },
+    /// A certificate of this server has expired, or that of an authority above it. The readiness does not depend on that.
+    #[error(
+        "a certificate in the chain for {peers} has expired at {date}. Open connections continue, but new ones can fail. Renew \
+         the certificate"
+    )]
+    #[non_exhaustive]
+    CertificateExpired {
+        /// The other side of the connections, such as "clients".
+        peers: &'static str,
+        /// The end of the validity, as in RFC 3339.
+        date: String,
+    },
 }

@@ -19,6 +19,8 @@ mod entropy;
 mod error;
 mod events;
 mod executable;
+#[cfg(feature = "tokio-no-provider")]
+pub(crate) mod expiry;
 pub(crate) mod frames;
 pub(crate) mod host_state;
 mod idle;

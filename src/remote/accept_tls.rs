@@ -17,6 +17,7 @@ use tokio_rustls::server::TlsStream;
 use super::x509;
 use crate::transport::links::recheck::{CurrentTrust, Rechecked};
 use crate::transport::links::trust::{Trust, explain_io, own_certificate};
+use crate::transport::links::validity::Validity;
 use crate::transport::links::{HandshakeThreads, crypto_provider};
 use crate::types::Identity;
 
@@ -44,6 +45,12 @@ pub struct ClientTlsConfig {
     pub require_client_certificate: bool,
 }
 
+impl ClientTlsConfig {
+    fn validity(&self) -> Option<Validity> {
+        Validity::of_chain(&self.chain, self.client_authorities.as_deref().unwrap_or_default())
+    }
+}
+
 /// Hides the key.
 impl fmt::Debug for ClientTlsConfig {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -68,11 +75,17 @@ impl fmt::Debug for ClientTlsConfig {
 /// Handshakes run on separate threads, half as many as there are processors, so that a burst of handshakes does not
 /// delay the node.
 pub struct ClientTls {
-    current: RwLock<Arc<ServerConfig>>,
+    current: RwLock<Credentials>,
     /// For the connections that are open.
     trusted: Arc<CurrentTrust>,
     suites: Vec<SupportedCipherSuite>,
     threads: HandshakeThreads,
+}
+
+/// The certificates that are in use.
+struct Credentials {
+    server: Arc<ServerConfig>,
+    validity: Option<Validity>,
 }
 
 impl ClientTls {
@@ -104,7 +117,8 @@ impl ClientTls {
         let ((server, trust), trusted) = (server_config(config, &suites)?, Arc::<CurrentTrust>::default());
         trusted.set(trust);
         let threads = HandshakeThreads::start().map_err(unusable("the threads for handshakes"))?;
-        Ok(Self { current: RwLock::new(Arc::new(server)), trusted, suites, threads })
+        let current = RwLock::new(Credentials { server: Arc::new(server), validity: config.validity() });
+        Ok(Self { current, trusted, suites, threads })
     }
 
     /// Uses these certificates for new connections. If an authority was removed, the open connections of its clients fail at
@@ -117,8 +131,13 @@ impl ClientTls {
         let (server, trust) = server_config(config, &self.suites)?;
         let mut current = self.current.write();
         self.trusted.set(trust);
-        *current = Arc::new(server);
+        *current = Credentials { server: Arc::new(server), validity: config.validity() };
         Ok(())
+    }
+
+    /// Returns the validity of the chain that is in use.
+    pub(crate) fn validity(&self) -> Option<Validity> {
+        self.current.read().validity
     }
 
     /// Performs the handshake. Returns the encrypted stream, and the identity that the client's certificate proves.
@@ -138,7 +157,7 @@ impl ClientTls {
         &self,
         stream: S,
     ) -> io::Result<(Box<Rechecked<TlsStream<S>>>, Option<Identity>)> {
-        let config = Arc::clone(&self.current.read());
+        let config = Arc::clone(&self.current.read().server);
         let stream = self.threads.run(TlsAcceptor::from(config).accept(stream)).await?;
         let stream = stream.map_err(|error| io::Error::new(error.kind(), explain_io(&error)))?;
         let chain = stream.get_ref().1.peer_certificates().unwrap_or_default().to_vec();
@@ -237,7 +256,7 @@ mod tests {
         let name = Arc::new(ThreadName::default());
         let server = ServerConfig::builder().with_no_client_auth().with_cert_resolver(name.clone());
         let tls = ClientTls {
-            current: RwLock::new(Arc::new(server)),
+            current: RwLock::new(Credentials { server: Arc::new(server), validity: None }),
             trusted: Arc::default(),
             suites: Vec::new(),
             threads: HandshakeThreads::start().unwrap(),

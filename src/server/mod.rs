@@ -1,6 +1,7 @@
 //! [`Server`], the way to embed a server in your own process. Requires the feature `tokio`.
 
 mod builder;
+mod certificates;
 mod closing;
 mod dropped;
 mod error;
@@ -16,7 +17,7 @@ mod visitors;
 use std::fmt;
 use std::future::ready;
 use std::path::PathBuf;
-use std::sync::{Arc, OnceLock, Weak};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use futures::future::BoxFuture;
@@ -31,11 +32,12 @@ use crate::client::{Client, ClientDriver, ClientError, ClientOptions};
 use crate::node::Node;
 use crate::platform::{Platform, QuorumThread, run_on};
 use crate::recipes::until_result;
-use crate::remote::{ClientTls, ClientTlsConfig, TlsError};
-use crate::transport::links::{Links, Task, TlsConfig, TransportError};
+use crate::remote::{ClientTlsConfig, TlsError};
+use crate::transport::links::{Task, TlsConfig, TransportError};
 use crate::types::Time;
 
 pub use self::builder::ServerBuilder;
+pub(crate) use self::certificates::Certificates;
 pub use self::error::{ReplicaError, StartError, StopReason};
 pub(crate) use self::replicas::Departure;
 
@@ -66,13 +68,11 @@ const OVERTIME: Duration = Duration::from_secs(1);
 /// with [`Client::new`], and run their drivers yourself.
 pub struct Server {
     node: Node,
-    /// The connections to the other servers. They are closed when the node stops.
-    links: Weak<Links>,
+    certificates: Arc<Certificates>,
     /// `None` with a fixed list of members.
     replica: Option<Replica>,
     /// Accepts remote clients, and visitors.
     accepting: Option<Task>,
-    client_tls: Option<Arc<ClientTls>>,
     client_options: ClientOptions,
     shared_session: SharedSession,
     /// Set once the server has released its directory and its port.
@@ -308,7 +308,7 @@ impl Server {
     ///
     /// Returns an error if the certificates cannot be used, or the server was started without any. Then nothing changes.
     pub fn replace_certificates(&self, certificates: &TlsConfig) -> Result<(), TransportError> {
-        self.links.upgrade().map_or(Ok(()), |links| links.replace_certificates(certificates))
+        self.certificates.replace_for_servers(certificates)
     }
 
     /// Replaces the certificates for remote clients. New connections use them; existing ones are not affected.
@@ -317,9 +317,7 @@ impl Server {
     ///
     /// Returns an error if the certificates cannot be used, or the server was started without any. Then nothing changes.
     pub fn replace_client_certificates(&self, certificates: &ClientTlsConfig) -> Result<(), TlsError> {
-        let cause = "the server was started without `client_tls`; set it and restart the server".to_owned();
-        let tls = self.client_tls.as_ref().ok_or(TlsError { part: "the port for clients", cause })?;
-        tls.replace(certificates)
+        self.certificates.replace_for_clients(certificates)
     }
 
     /// Returns the handle to the server. It gives access to the server's status and events, and opens connections for

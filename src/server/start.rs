@@ -19,7 +19,7 @@ use super::closing::Closing;
 use super::replicas::{self, Joined, Replica};
 use super::shared_session::SharedSession;
 use super::visitors::Visitors;
-use super::{ReplicaError, Server, ServerBuilder, StartError, StopReason, dropped, monitors};
+use super::{Certificates, ReplicaError, Server, ServerBuilder, StartError, StopReason, dropped, monitors};
 use crate::consensus::Founders;
 use crate::node::{EmbedError, Node, NodeConfig, NodeConnector, NodeError};
 use crate::peer::{Ensemble, PeerConfig, Timing};
@@ -211,6 +211,8 @@ impl Start {
             .iter()
             .for_each(|readiness| node.host_state().set_readiness(Arc::clone(readiness)));
         follow_voters(&node, Weak::clone(&links));
+        let certificates = Arc::new(Certificates::new(Weak::clone(&links), client_tls.clone()));
+        let expiry_watch = certificates.watch(&node);
         let (replica, companion) = replica.unzip();
         let (end, ended) = watch::channel(None);
         let has_ended = CancellationToken::new();
@@ -222,6 +224,7 @@ impl Start {
             let _thread = thread;
             let reason = supervise(in_context(host, driver), connector, companion).await;
             own_port.inspect(|port| port.close());
+            drop(expiry_watch);
             drop(lock);
             if reason != StopReason::Requested {
                 tracing::error!(%server, error = %reason, "the server has stopped");
@@ -236,10 +239,9 @@ impl Start {
         } = settings;
         let mut server = Server {
             node,
-            links,
+            certificates,
             replica,
             accepting: None,
-            client_tls,
             client_options,
             shared_session: SharedSession::default(),
             ended,
@@ -258,12 +260,11 @@ impl Start {
         server.closing.finish_earlier(&server.node);
         let clients = listener.map(|listener| {
             let clients = RemoteClients::new(&server.node).with_limit(connections);
-            let clients =
-                if let Some(tls) = server.client_tls.clone() { clients.with_tls(tls) } else { clients };
+            let clients = if let Some(tls) = client_tls { clients.with_tls(tls) } else { clients };
             clients.accept_from(listener)
         });
         let has_secret = setup.network().port().is_some_and(PortSetup::has_secret);
-        let links = if has_secret { server.links.upgrade() } else { None };
+        let links = if has_secret { links.upgrade() } else { None };
         let visitors = links.as_deref().map(Links::port).or(port.as_deref()).map(|port| {
             Visitors { node: server.node.clone(), zone, list: list.cloned(), connections }.receive(port)
         });

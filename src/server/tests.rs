@@ -1,5 +1,6 @@
 //! Servers with real files and ports. `tests/simulation/hosts` has the tests of several replicas under faults.
 
+mod certificates;
 mod hung_host;
 mod own_thread;
 mod pairs;

@@ -7,7 +7,8 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
 use jiff::Timestamp;
-use quorate::hooks::Validity;
+use quorate::Node;
+use quorate::hooks::{ExpiryAlarm, Validity};
 use quorate_zookeeper::ClientTls;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::task::spawn_blocking;
@@ -21,8 +22,6 @@ use crate::security::stores::Pem;
 
 /// How often the files are compared with what was read. Their times would miss a swapped link, as Kubernetes makes one.
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
-
-const DAY: i64 = 24 * 60 * 60;
 
 /// The certificates of all ports.
 #[derive(Default)]
@@ -41,7 +40,7 @@ struct Port {
     /// A hash of the files when they were last read.
     hash: u64,
     validity: Validity,
-    last_warning: i64,
+    alarm: ExpiryAlarm,
 }
 
 impl Certificates {
@@ -61,7 +60,7 @@ impl Certificates {
             replace: Box::new(replace),
             hash,
             validity,
-            last_warning: 0,
+            alarm: ExpiryAlarm::new(peers, format!("renew {}", stores.own.file.display())),
         });
         Ok(opened)
     }
@@ -96,16 +95,18 @@ impl Certificates {
     }
 
     /// Reads the files again when they change, and at each SIGHUP. Keeps the first time at which a certificate expires in
-    /// `expiry`. The signal is handled from this call on, even without certificates, because it would end the process.
-    pub(super) fn keep_current(mut self, expiry: Arc<AtomicI64>) -> impl Future<Output = ()> {
+    /// `expiry`, and lets `node` report an expired one. The signal is handled from this call on, even without certificates, because
+    /// it would end the process.
+    pub(super) fn keep_current(mut self, node: Node, expiry: Arc<AtomicI64>) -> impl Future<Output = ()> {
         let mut hangup = signal(SignalKind::hangup())
             .inspect_err(|error| tracing::error!("cannot handle SIGHUP: {error}"))
             .ok();
         async move {
             let mut is_forced = false;
             loop {
+                let node = node.clone();
                 let check = move || {
-                    self.ports.iter_mut().for_each(|port| port.check(is_forced));
+                    self.ports.iter_mut().for_each(|port| port.check(&node, is_forced));
                     self.check_keytab();
                     self
                 };
@@ -132,7 +133,7 @@ async fn next(signal: Option<&mut Signal>) {
 }
 
 impl Port {
-    fn check(&mut self, is_forced: bool) {
+    fn check(&mut self, node: &Node, is_forced: bool) {
         let (peers, hash) = (self.peers, hash(&self.stores));
         let now = Timestamp::now().as_second();
         // The store may have another key, which is still valid.
@@ -145,7 +146,7 @@ impl Port {
             self.hash = hash;
             match Pem::read(&self.stores).and_then(|pem| (self.replace)(pem.clone()).map(|()| pem.validity)) {
                 Ok(validity) => {
-                    (self.validity, self.last_warning) = (validity, 0);
+                    self.validity = validity;
                     tracing::info!("the certificates for {peers} were read again");
                 }
                 Err(failure) => tracing::error!(
@@ -153,13 +154,7 @@ impl Port {
                 ),
             }
         }
-        if let Some(warning) = self.validity.expiry_warning(now).filter(|_| self.last_warning + DAY <= now) {
-            self.last_warning = now;
-            tracing::warn!(
-                "a certificate in the chain for {peers} {warning}; renew {}",
-                self.stores.own.file.display()
-            );
-        }
+        self.alarm.check(node, self.validity, now);
     }
 }
 

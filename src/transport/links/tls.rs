@@ -17,6 +17,7 @@ use super::names::{Addresses, Names};
 use super::recheck::CurrentTrust;
 use super::secret::{PublicKey, ServerSide};
 use super::trust::{Trust, explain_io, is_wrong_purpose, own_certificate};
+use super::validity::Validity;
 use super::visitors::Rank;
 use super::{CallError, HandshakeThreads, LinkError, TlsConfig, TransportError, crypto_provider};
 use crate::types::ServerId;
@@ -43,6 +44,8 @@ struct Credentials {
     config: Option<TlsConfig>,
     /// `None` with a shared secret.
     trust: Option<Arc<Trust>>,
+    /// `None` with a shared secret.
+    validity: Option<Validity>,
     connector: TlsConnector,
     acceptor: TlsAcceptor,
 }
@@ -148,6 +151,11 @@ impl Tls {
         Ok(old.config.as_ref() != Some(config))
     }
 
+    /// Returns the validity of the chain that is in use, or `None` with a shared secret.
+    pub(crate) fn validity(&self) -> Option<Validity> {
+        self.current.read().validity
+    }
+
     /// Like `with_certificates`, but does not check that the certificate is valid for this server.
     #[cfg(test)]
     pub(crate) fn unchecked(config: &TlsConfig, cluster: crate::types::ClusterId) -> Self {
@@ -215,7 +223,15 @@ impl Credentials {
         client.resumption = Resumption::disabled();
         server.session_storage = Arc::new(rustls::server::NoServerSessionStorage {});
         server.send_tls13_tickets = 0;
-        Self { config, trust: None, connector: Arc::new(client).into(), acceptor: Arc::new(server).into() }
+        let validity =
+            config.as_ref().and_then(|config| Validity::of_chain(&config.chain, &config.authorities));
+        Self {
+            config,
+            trust: None,
+            validity,
+            connector: Arc::new(client).into(),
+            acceptor: Arc::new(server).into(),
+        }
     }
 
     /// Parses `config`, and checks that its certificate is valid for this server.

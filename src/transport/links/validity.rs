@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use der::DateTime;
-use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
+use rustls::pki_types::{CertificateDer, UnixTime};
 
 use super::certificate::Certificate;
 
@@ -65,6 +65,11 @@ impl Validity {
         let verb = if self.until < now { "has expired" } else { "expires" };
         (self.until - now < notice).then(|| format!("{verb} at {}", date(self.until)))
     }
+}
+
+/// Returns the time by which handshakes judge certificates. That is the real date, even if the server's clock is virtual.
+pub(crate) fn handshake_time() -> i64 {
+    UnixTime::now().as_secs().cast_signed()
 }
 
 /// Formats a time as in RFC 3339.
