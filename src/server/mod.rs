@@ -17,7 +17,7 @@ mod visitors;
 use std::fmt;
 use std::future::ready;
 use std::path::PathBuf;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use futures::future::BoxFuture;
@@ -302,6 +302,8 @@ impl Server {
     /// renew a certificate before it expires; see [`TcpTransport::replace_certificates`]. Does nothing if the server
     /// has stopped, or has a transport of the host.
     ///
+    /// Like a start, this checks neither the dates nor the issuer. An expired certificate is a [problem](Node::problems).
+    ///
     /// [`TcpTransport::replace_certificates`]: crate::transport::tcp::TcpTransport::replace_certificates
     ///
     /// # Errors
@@ -318,6 +320,10 @@ impl Server {
     /// Returns an error if the certificates cannot be used, or the server was started without any. Then nothing changes.
     pub fn replace_client_certificates(&self, certificates: &ClientTlsConfig) -> Result<(), TlsError> {
         self.certificates.replace_for_clients(certificates)
+    }
+
+    pub(crate) fn certificates(&self) -> Weak<Certificates> {
+        Arc::downgrade(&self.certificates)
     }
 
     /// Returns the handle to the server. It gives access to the server's status and events, and opens connections for

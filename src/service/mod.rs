@@ -16,6 +16,7 @@
 //! # }
 //! ```
 
+mod certificates;
 mod error;
 #[cfg(feature = "http-no-provider")]
 mod layer;
@@ -26,7 +27,7 @@ mod work;
 use std::fmt;
 use std::future::pending;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use futures::future::BoxFuture;
@@ -40,7 +41,7 @@ use self::work::catching;
 use crate::client::{Client, SessionState};
 use crate::node::{Node, NodeConnector};
 use crate::recipes::BackOff;
-use crate::server::{Departure, Server, ServerBuilder, StartError};
+use crate::server::{Certificates, Departure, Server, ServerBuilder, StartError};
 use crate::transport::links::check_runtime;
 
 pub use self::error::{BoxError, ServiceError, Unavailable};
@@ -57,6 +58,7 @@ pub struct ServiceHandle<T>(Arc<RwLock<State<T>>>);
 
 struct State<T> {
     node: Option<NodeConnector>,
+    certificates: Weak<Certificates>,
     session: Option<Session<T>>,
     phase: Phase,
     /// Each open HTTP request that the drain waits for has a clone.
@@ -96,6 +98,7 @@ impl<T> ServiceHandle<T> {
     pub fn new() -> Self {
         Self(Arc::new(RwLock::new(State {
             node: None,
+            certificates: Weak::new(),
             session: None,
             phase: Phase::Serving,
             requests: Arc::default(),
@@ -182,6 +185,7 @@ impl<T: Send + Sync + 'static> ServiceHandle<T> {
             Some(Arc::new(move || state.upgrade().map_or(Some(STOPS), |it| Self(it).why_unready())));
         let life = async {
             let Some(server) = start_unless(builder, stopping.clone()).await? else { return Ok(()) };
+            self.0.write().certificates = server.certificates();
             self.0.write().node = Some(server.node().connector());
             let ended = tokio::select! {
                 biased;
@@ -191,6 +195,7 @@ impl<T: Send + Sync + 'static> ServiceHandle<T> {
             server.announce(if stopping.is_cancelled() { Departure::Stop } else { Departure::Fail });
             server.stop().await;
             self.0.write().node = None;
+            self.0.write().certificates = Weak::new();
             ended
         };
         let signal = async {

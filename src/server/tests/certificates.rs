@@ -7,10 +7,12 @@ use rcgen::{CertificateParams, KeyPair, date_time_ymd};
 use super::*;
 use crate::node::expiry::ExpiryAlarm;
 use crate::peer::EnsembleProblem;
+use crate::service::ServiceHandle;
 use crate::transport::links::validity::{DAY, Validity};
 
 const PAST: Range<i32> = 2000..2001;
 const PRESENT: Range<i32> = 2000..3000;
+const FUTURE: Range<i32> = 2999..3000;
 
 /// Returns a certificate that is its own authority.
 fn for_servers(years: Range<i32>) -> TlsConfig {
@@ -84,4 +86,56 @@ async fn server_with_expired_certificates_gets_ready_and_reports_each_until_it_i
     until(async || expired(node).await == ["clients"]).await;
     server.replace_client_certificates(&for_clients(PRESENT)).unwrap();
     until(async || expired(node).await.is_empty()).await;
+}
+
+/// Runs `test` beside a service whose certificates have expired.
+async fn with_service(dir: &Dir, test: impl AsyncFnOnce(&ServiceHandle<()>)) -> ServiceHandle<()> {
+    let service = ServiceHandle::new();
+    let testing = async {
+        until(async || service.current().is_ok()).await;
+        test(&service).await;
+    };
+    service.run(with_expired_certificates(dir), testing, |_| ready(Ok(()))).await.unwrap();
+    service
+}
+
+#[tokio::test]
+async fn service_replaces_its_certificates_only_while_it_runs() {
+    let stopped = with_service(&Dir::new("renewal"), async |service| {
+        let node = service.node().unwrap();
+        until(async || expired(&node).await.len() == 2).await;
+        service.replace_certificates(&for_servers(PRESENT)).unwrap();
+        service.replace_client_certificates(&for_clients(PRESENT)).unwrap();
+        until(async || expired(&node).await.is_empty()).await;
+    })
+    .await;
+    for service in [ServiceHandle::new(), stopped] {
+        service.replace_certificates(&for_servers(PRESENT)).unwrap_err();
+        service.replace_client_certificates(&for_clients(PRESENT)).unwrap_err();
+    }
+}
+
+#[tokio::test]
+async fn service_refuses_invalid_certificates_and_keeps_the_old_ones() {
+    with_service(&Dir::new("bad-renewal"), async |service| {
+        let other = for_servers(PRESENT);
+        for (invalid, reason) in [
+            (for_servers(PAST), "to 2001-01-01"),
+            (for_servers(FUTURE), "from 2999-01-01"),
+            (TlsConfig { chain: "text".into(), ..for_servers(PRESENT) }, "not a certificate"),
+            (TlsConfig { key: other.key, ..for_servers(PRESENT) }, "key"),
+        ] {
+            let error = service.replace_certificates(&invalid).unwrap_err();
+            assert!(error.to_string().contains(reason), "{error}");
+            let invalid = ClientTlsConfig { chain: invalid.chain, key: invalid.key, ..for_clients(PRESENT) };
+            let error = service.replace_client_certificates(&invalid).unwrap_err();
+            assert!(error.to_string().contains(reason), "{error}");
+        }
+        let foreign = TlsConfig { authorities: other.authorities, ..for_servers(PRESENT) };
+        service.replace_certificates(&foreign).unwrap_err();
+        // The check that notices this renewal still finds the old certificate for servers.
+        service.replace_client_certificates(&for_clients(PRESENT)).unwrap();
+        until(async || expired(&service.node().unwrap()).await == ["other servers"]).await;
+    })
+    .await;
 }

@@ -273,6 +273,17 @@ impl Credentials {
     }
 }
 
+/// Checks that a server with the authorities of `config` would accept its chain now.
+pub(crate) fn check_issuer(config: &TlsConfig) -> Result<(), TransportError> {
+    let what = "the certificates of the authorities";
+    let trust = Trust::new(certificates(what, &config.authorities)?, true).map_err(unusable(what))?;
+    let what = "the chain of certificates";
+    if trust.leads_to_authority(&certificates(what, &config.chain)?, UnixTime::now()) {
+        return Ok(());
+    }
+    Err(unusable(what)("none of the authorities confirms it; check those, and the intermediate certificates"))
+}
+
 /// Checks that this server's certificate may be used for both sides of a connection.
 fn check_purposes(trust: &Trust, chain: &[CertificateDer<'_>]) -> Result<(), TransportError> {
     let (Some((own, rest)), Ok(name)) =

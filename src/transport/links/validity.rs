@@ -67,6 +67,17 @@ impl Validity {
     }
 }
 
+/// Checks that the first certificate of `chain`, which is in PEM, is valid at `now`.
+pub(crate) fn check_dates(chain: &[u8], now: i64) -> Result<(), String> {
+    let own = parse_each(chain).next().flatten().ok_or("it is not a certificate in PEM")?;
+    let validity = Validity::of(&own);
+    if validity.contains(now) {
+        return Ok(());
+    }
+    let (from, until) = (date(validity.from), date(validity.until));
+    Err(format!("it is valid only from {from} to {until}; check the file and the clocks"))
+}
+
 /// Returns the time by which handshakes judge certificates. That is the real date, even if the server's clock is virtual.
 pub(crate) fn handshake_time() -> i64 {
     UnixTime::now().as_secs().cast_signed()
