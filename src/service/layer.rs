@@ -104,6 +104,13 @@ where
     }
 }
 
+/// A body that the drain does not wait for. Outer layers need it for their own responses, as for CORS or a timeout.
+impl<B: Default> Default for DrainBody<B> {
+    fn default() -> Self {
+        Self { inner: Box::pin(B::default()), _open: None }
+    }
+}
+
 impl<B: Body> Body for DrainBody<B> {
     type Data = B::Data;
     type Error = B::Error;
@@ -121,5 +128,16 @@ impl<B: Body> Body for DrainBody<B> {
 
     fn size_hint(&self) -> SizeHint {
         self.inner.size_hint()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn outer_layer_can_create_an_empty_response() {
+        let response = Response::<DrainBody<axum::body::Body>>::default();
+        assert!(response.body().is_end_stream());
     }
 }
