@@ -60,8 +60,8 @@ impl QuorumThread {
     }
 
     fn with_stack(len: usize) -> io::Result<Self> {
-        // Tokio panics if it gets no thread, and the host may abort at a panic. So this tries first, with room for two: a lookup of a
-        // name needs another thread with the same stack.
+        // Tokio panics if it gets no thread, and the host may abort at a panic. So this tries first, with room for two: the stack
+        // must leave memory for the host, and a blocking task of its transport or storage needs another one.
         let current = || dispatcher::get_default(Dispatch::clone);
         let global = thread::Builder::new().stack_size(2 * len).spawn(current)?.join().ok();
         // Any scoped subscriber changes how the whole process logs, so none is set without need. `Debug` shows the address.

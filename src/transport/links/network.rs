@@ -8,11 +8,12 @@ use std::time::Duration;
 use async_trait::async_trait;
 use futures::StreamExt as _;
 use futures::stream::{BoxStream, poll_fn};
-use tokio::net::{TcpListener, TcpSocket, TcpStream, lookup_host};
+use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::runtime::Handle;
 
 use super::TransportError;
 use super::frames::Stream;
+use super::name_service::look_up;
 use crate::types::address::AddressParts;
 
 /// How many connections may wait to be accepted.
@@ -75,7 +76,7 @@ pub(crate) struct TcpNetwork;
 #[async_trait]
 impl StreamNetwork for TcpNetwork {
     async fn resolve(&self, address: &str) -> io::Result<Vec<String>> {
-        Ok(lookup_host(address).await?.map(|found| found.to_string()).collect())
+        Ok(look_up(address).await?.iter().map(SocketAddr::to_string).collect())
     }
 
     async fn connect(&self, resolved: &str) -> io::Result<Box<dyn Stream>> {
