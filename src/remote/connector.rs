@@ -173,6 +173,11 @@ impl Attempts {
         drop(failures);
         self.changed.notify_waiters();
     }
+
+    /// Forgets the failures of a server that has accepted the session, so that its next outage is logged too.
+    fn record_success(&self, server: &str) {
+        self.failures.lock().remove(server);
+    }
 }
 
 impl Connector for RemoteConnector {
@@ -306,7 +311,10 @@ impl RemoteConnector {
                     return reason;
                 }
                 delivery => {
-                    is_open = true;
+                    if !is_open {
+                        is_open = true;
+                        self.attempts.record_success(self.server.address());
+                    }
                     if replies.lock().deliver(delivery).is_err() {
                         break;
                     }

@@ -12,6 +12,7 @@ mod virtual_clock;
 use std::fs;
 use std::net::TcpListener;
 use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures::future::try_join_all;
@@ -295,6 +296,33 @@ async fn remote_client_uses_the_streams_of_the_host() {
         .unwrap();
     client.put("/a", vec![7; 100_000]).await.unwrap();
     assert_eq!(client.get("/a").await.unwrap().bytes().len(), 100_000);
+}
+
+#[tokio::test]
+async fn remote_client_logs_each_outage() {
+    let (dir, log) = (Dir::new("outages"), CapturedLog::start());
+    let server = alone(&dir.0, &free_address()).start().await.unwrap();
+    server.shared_client().await.unwrap();
+    let clients = Arc::new(RemoteClients::new(server.node()));
+    let (opened, mut connections) = tokio::sync::mpsc::unbounded_channel();
+    let refuses = AtomicBool::new(true);
+    // Every other attempt fails, always with the same error.
+    let streams = Streams::new(move |_| {
+        if refuses.fetch_not(Ordering::Relaxed) {
+            return ready(Err(std::io::ErrorKind::ConnectionRefused.into()));
+        }
+        let ((near, far), clients) = (tokio::io::duplex(100), Arc::clone(&clients));
+        drop(opened.send(tokio::spawn(async move { clients.serve_stream(far.compat(), Vec::new()).await })));
+        ready(Ok(near.compat()))
+    });
+    let _client =
+        Client::connect_over(&streams, "127.0.0.1:1", ConnectOptions::new().unwrap()).await.unwrap();
+    let before = log.warnings("cannot connect");
+    while let Ok(connection) = connections.try_recv() {
+        connection.abort();
+    }
+    let _reconnected = connections.recv().await.unwrap();
+    assert!(log.warnings("cannot connect") > before);
 }
 
 #[tokio::test(flavor = "multi_thread")]
