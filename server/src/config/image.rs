@@ -20,6 +20,12 @@ const SETTINGS: [(&str, &str, &str); 11] = [
     ("ZOO_4LW_COMMANDS_WHITELIST", "4lw.commands.whitelist", ""),
 ];
 
+/// Returns whether the container reads this variable of the official image.
+pub(crate) fn is_read(variable: &str) -> bool {
+    matches!(variable, "ZOO_MY_ID" | "ZOO_SERVERS" | "ZOO_CFG_EXTRA" | "ZOO_CONF_DIR")
+        || SETTINGS.iter().any(|(name, ..)| *name == variable)
+}
+
 /// Returns the text of `zoo.cfg`. `variable` returns the value of a variable, unless that is empty.
 pub(crate) fn configuration(variable: impl Fn(&str) -> Option<String>) -> String {
     let (servers, extra) =

@@ -4,6 +4,7 @@
 
 mod paused;
 mod removal;
+mod variables;
 
 use std::fs;
 use std::io::Write as _;
@@ -57,6 +58,7 @@ pub(crate) async fn main(options: &ContainerOptions) -> ExitCode {
 async fn serve(options: &ContainerOptions) -> Result<(), RunError> {
     // Process 1 of a container ignores a signal that it does not handle.
     let mut stop = pin!(signals::stop());
+    variables::warn_of_unread();
     let setup = Setup::load(&prepare()?)?;
     if !options.remove.is_empty() {
         return removal::remove(setup, &options.remove, stop).await;
