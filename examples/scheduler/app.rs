@@ -26,6 +26,9 @@ const MAX_JOB_LEN: usize = 64 << 10;
 /// How long a request may wait for an owner. It waits twice as long for another replica.
 pub const PATIENCE: Duration = Duration::from_secs(2);
 
+/// How long a shutdown waits for the open requests, and then for their responses to be sent.
+pub const DRAIN_LIMIT: Duration = PATIENCE.saturating_mul(2);
+
 pub trait Connection: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Connection for T {}

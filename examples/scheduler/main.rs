@@ -17,7 +17,7 @@ use std::time::Duration;
 
 use tokio::net::{TcpListener, TcpStream};
 
-use app::App;
+use app::{App, DRAIN_LIMIT};
 
 #[tokio::main]
 async fn main() -> Result<(), quorate::service::BoxError> {
@@ -44,6 +44,6 @@ async fn main() -> Result<(), quorate::service::BoxError> {
     let result = service::run(app, serve, quorate::service::shutdown_signal()?).await;
     // The HTTP server ends last, because it carries the quorum.
     drop(stop_http);
-    _ = tokio::time::timeout(Duration::from_secs(2), http.join_all()).await;
+    _ = tokio::time::timeout(DRAIN_LIMIT, http.join_all()).await;
     result
 }

@@ -8,7 +8,7 @@ use quorate::service::{BoxError, ServiceHandle, SessionScope};
 use quorate::{Client, ExpectedVersion, Server, transport::streams::Streams};
 use quorate_admin::AdminService;
 
-use crate::app::{App, Job, PATIENCE};
+use crate::app::{App, DRAIN_LIMIT, Job, PATIENCE};
 
 /// Runs the service until `shutdown`. `serve` must start an HTTP server for its routes.
 pub async fn run(
@@ -16,7 +16,7 @@ pub async fn run(
     serve: impl FnOnce(axum::Router),
     shutdown: impl Future<Output = ()>,
 ) -> Result<(), BoxError> {
-    let service = ServiceHandle::new().with_drain(app.drain_pause, 2 * PATIENCE);
+    let service = ServiceHandle::new().with_drain(app.drain_pause, DRAIN_LIMIT);
     let (streams, admin) = (Streams::over_http("/quorum"), AdminService::new());
     let routes =
         axum::Router::new().route("/jobs/{name}", put(add).with_state((service.clone(), app.clone())));

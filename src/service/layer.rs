@@ -15,15 +15,22 @@ use tower_service::Service;
 use super::{Phase, ServiceHandle};
 
 impl<T: Send + Sync + 'static> ServiceHandle<T> {
-    /// Returns a `tower` layer for your HTTP routes, so that a shutdown fails none of their requests. Requires the feature `http`.
+    /// Returns a `tower` layer for your HTTP routes, so that a shutdown waits for their open requests. Requires the feature `http`.
     ///
-    /// * The [drain](Self::with_drain) waits for each request, from its head to the end of its response. So it also covers uploads,
-    ///   and handlers that do not use this handle. While such a request is open, the handle admits new ones too.
+    /// * The [drain](Self::with_drain) waits for each request, from its head until your HTTP server has buffered the end of its
+    ///   response. So it also covers uploads, and handlers that do not use this handle. While such a request is open, the handle admits
+    ///   new ones too.
     /// * While the service stops or has no session, responses of HTTP/1 have `Connection: close`. A caller with a pool then opens
     ///   a new connection, which the load balancer gives to another replica.
     ///
-    /// The layer refuses no request, and ignores a connection once it is upgraded. So it may also wrap the routes of the quorum and of
-    /// the health checks. Keep endless responses outside of it, or each drain lasts until its limit.
+    /// A connection that is idle throughout the pause, or uses HTTP/2, stays open. After the drain, its requests get
+    /// [`Unavailable`](super::Unavailable) from the handle, so its caller must retry the status 503.
+    ///
+    /// After [`run`](Self::run), shut your HTTP server down gracefully. Give it the limit of the drain to send what it has buffered.
+    ///
+    /// The layer itself refuses no request, and ignores a connection once it is upgraded. So it may also wrap the health checks, and the
+    /// route of [`Streams::over_http`](crate::transport::streams::Streams::over_http). Keep endless responses outside of it, or each drain
+    /// lasts until its limit. A streaming call that carries the quorum, as with tonic, is such a response.
     #[must_use]
     pub fn drain_layer(&self) -> DrainLayer {
         DrainLayer(Arc::new(self.clone()))
@@ -41,7 +48,8 @@ pub struct DrainService<S> {
     requests: Arc<dyn Requests>,
 }
 
-/// The body of a response of a [`DrainService`]. The drain waits until it is dropped.
+/// The body of a response of a [`DrainService`]. The drain waits until it is dropped. hyper drops a body once it has buffered the last
+/// part, which may be long before the caller has received it.
 #[derive(Debug)]
 pub struct DrainBody<B> {
     inner: Pin<Box<B>>,
