@@ -9,7 +9,8 @@ pub enum MachineError {
     /// The ensemble has a machine, or has had a version of one, that this server's program lacks.
     #[error(
         "the data needs version {version} of the machine {name:?}, which this program lacks. Nothing was changed. Start a \
-         program that has it. If this program's type can run that version, lower its `OLDEST_VERSION`"
+         program that has it. If this program's type can run that version, lower its `OLDEST_VERSION`. If the other servers \
+         serve with this program, move this server's data away instead: with an empty directory, it joins them"
     )]
     #[non_exhaustive]
     Missing {
