@@ -56,8 +56,8 @@
 //!    not be committed.
 //! 5. Take [snapshots](Zab::handle_own_snapshot), each with its [lineage](Zab::lineage). Otherwise the log only grows.
 //! 6. Decide when to bootstrap. A server votes only if its storage reports [`Intact`](crate::types::DiskState::Intact), or a leader
-//!    has synchronised it. So format the storages of a new ensemble, but never one that replaces a lost disk: a majority of those
-//!    could bootstrap a second ensemble.
+//!    has synchronised it. So [format](crate::storage::FileStorage::format) the storages of a new ensemble. Never format one that
+//!    replaces a lost disk, because a majority of empty servers could bootstrap a second ensemble.
 //!
 //! [`Consensus`](crate::consensus::Consensus) does much of this for you, and contains the election.
 //!
