@@ -11,12 +11,13 @@ use quorate::machine::{Context, Machine, Machines};
 use quorate::types::{SeededRng, SessionId};
 
 use super::NAME;
+use super::hash_keys::HashKeys;
 use super::release::{Caller, Release, ReleaseKind, fail};
 
 #[derive(Serialize, Deserialize)]
 #[serde(bound = "")]
 struct Accounts<C, const VERSION: u16> {
-    accounts: HashMap<SessionId, Account>,
+    accounts: HashMap<SessionId, Account, HashKeys>,
     closed: u64,
     executed: u64,
     #[serde(skip)]
@@ -130,7 +131,7 @@ impl<C: Commands, const VERSION: u16> Machine for Accounts<C, VERSION> {
 
 impl<C, const VERSION: u16> Default for Accounts<C, VERSION> {
     fn default() -> Self {
-        Self { accounts: HashMap::new(), closed: 0, executed: 0, commands: PhantomData }
+        Self { accounts: HashMap::default(), closed: 0, executed: 0, commands: PhantomData }
     }
 }
 

@@ -1,6 +1,7 @@
 //! Runs a host's own state machine in random worlds, and rolls out its releases.
 
 mod accounts;
+mod hash_keys;
 mod release;
 mod rollout;
 
@@ -73,6 +74,7 @@ impl Swarm {
     /// Some releases drop old code, and some make a server diverge. Its clients know which replies and answers they must get.
     #[must_use]
     pub fn run_rollout(&self, seed: u64) -> SwarmReport {
+        hash_keys::HashKeys::restart(seed);
         self.run_releases(
             seed,
             &accounts::draw_releases(&mut SeededRng::seed_from_u64(seed ^ 0x526f_6c6c_6f75_7400)),
