@@ -288,9 +288,9 @@ pub enum EnsembleProblem {
         /// Where the storage is.
         location: String,
     },
-    /// A certificate of this server has expired, or that of an authority above it. The readiness does not depend on that.
+    /// A certificate of this server has expired. The readiness does not depend on that.
     #[error(
-        "a certificate in the chain for {peers} has expired at {date}. Open connections continue, but new ones can fail. Renew \
+        "the certificate for {peers} has expired at {date}. Open connections continue, but new ones can fail. Renew \
          the certificate"
     )]
     #[non_exhaustive]

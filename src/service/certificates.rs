@@ -13,7 +13,8 @@ const PART: &str = "the new certificate";
 
 impl<T> ServiceHandle<T> {
     /// Replaces the certificates for connections to other servers, as [`Server::replace_certificates`](crate::Server::replace_certificates)
-    /// does. This needs neither a session nor a quorum, so it also ends an outage after an expiry.
+    /// does. This needs neither a session nor a quorum, so it also ends an outage after an expiry. But a new replica that still
+    /// waits for its ensemble needs a restart.
     ///
     /// # Errors
     ///
@@ -44,6 +45,6 @@ impl<T> ServiceHandle<T> {
     fn certificates(&self) -> Result<Arc<Certificates>, String> {
         let certificates = self.0.read().certificates.upgrade();
         certificates
-            .ok_or_else(|| "the server does not run; try again once the service has started".to_owned())
+            .ok_or_else(|| "the server does not run; try again once the service has started, or restart it with the new certificate".to_owned())
     }
 }

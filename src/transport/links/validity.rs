@@ -19,13 +19,15 @@ pub struct Validity {
     pub from: i64,
     /// The last second.
     pub until: i64,
+    /// In a chain, the last second of its first certificate.
+    pub(crate) own_until: i64,
 }
 
 impl Validity {
     /// Creates a period that includes both ends.
     #[must_use]
     pub const fn new(from: i64, until: i64) -> Self {
-        Self { from, until }
+        Self { from, until, own_until: until }
     }
 
     /// Returns the validity of the certificate that expires first, on the way from the first of `chain` to its authority. Of several
@@ -37,14 +39,15 @@ impl Validity {
         let mut chain = parse_each(chain);
         let mut current = chain.next()??;
         let mut others: Vec<_> = chain.chain(parse_each(authorities)).flatten().collect();
-        let mut shortest = Self::of(&current);
+        let own = Self::of(&current);
+        let mut shortest = own;
         while !current.names_as_issuer(&current) {
             let issuers = others.extract_if(.., |other| current.names_as_issuer(other));
             let Some(issuer) = issuers.max_by_key(|issuer| Self::of(issuer).until) else { break };
             shortest = std::cmp::min_by_key(shortest, Self::of(&issuer), |validity| validity.until);
             current = issuer;
         }
-        Some(shortest)
+        Some(Self { own_until: own.until, ..shortest })
     }
 
     fn of(certificate: &Certificate) -> Self {
@@ -126,5 +129,7 @@ mod tests {
         };
         assert_eq!(end(other.pem() + &old.pem()), "2020-01-01T00:00:00Z");
         assert_eq!(end(old.pem() + &renewed.pem()), "2030-01-01T00:00:00Z");
+        let validity = Validity::of_chain(chain.as_bytes(), old.pem().as_bytes()).unwrap();
+        assert_eq!(date(validity.own_until), "2030-01-01T00:00:00Z");
     }
 }
