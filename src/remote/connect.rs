@@ -44,6 +44,7 @@ impl ConnectOptions {
     }
 }
 
+/// # Connecting from another process
 impl Client {
     /// Connects to servers in other processes, and waits until there is a session.
     ///
