@@ -197,9 +197,7 @@ impl LinkEnd {
         match Repair::inside(body).ok_or(Broken::Incoming)? {
             Repair::Request(_) if self.incoming.is_id_reused() => return Err(Broken::Outgoing),
             Repair::Request(missing) => {
-                // A message may only be late, and so may the last request for it.
-                let patience = self.heartbeat.saturating_mul(2);
-                let repeated = self.copies.repeat(now, patience, &missing)?;
+                let repeated = self.copies.repeat(now, self.heartbeat, &missing)?;
                 if !repeated.is_empty() {
                     for (sequence, body) in repeated {
                         send(ZabMessage { link: self.id, sequence, body });

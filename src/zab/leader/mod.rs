@@ -126,7 +126,12 @@ impl Leader {
         }
         let body = match learner.link.receive(core.now, sequence, body, |message| core.send(from, message)) {
             Ok(Some(body)) => body,
-            Ok(None) => return Ok(()),
+            Ok(None) => {
+                if learner.link.is_repairing() {
+                    learner.window.record_loss();
+                }
+                return Ok(());
+            }
             Err(broken) => {
                 let reason = match broken {
                     Broken::Incoming => "a message of the learner is missing",

@@ -4,6 +4,9 @@ use std::collections::VecDeque;
 
 use crate::types::{Zxid, pop_front_if};
 
+/// The size of a window after a loss, in bytes. Small writes hardly notice it.
+const SIZE_AFTER_LOSS: usize = 64 << 10;
+
 /// The entries that were sent to a learner, and are not durable there yet.
 #[derive(Clone, Hash, Debug)]
 pub(super) struct SendWindow {
@@ -32,6 +35,11 @@ impl SendWindow {
 
     pub(super) const fn end_slow_start(&mut self) {
         self.size = usize::MAX;
+    }
+
+    /// Starts slowly again, so that new entries do not crowd a repetition out of the transport's queue.
+    pub(super) fn record_loss(&mut self) {
+        self.size = self.size.min(SIZE_AFTER_LOSS);
     }
 
     pub(super) fn record_sent(&mut self, last: Zxid, bytes: usize) {

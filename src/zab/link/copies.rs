@@ -1,5 +1,6 @@
 //! The sending half of a repair: which messages can be repeated, and which should be.
 
+use std::cmp::Ordering;
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
@@ -9,10 +10,10 @@ use super::super::message::Body;
 use super::repair::{MAX_GAPS, Missing};
 use super::{Broken, MAX_BYTES, MAX_MESSAGES};
 
-/// How often a small message is repeated.
-const MAX_REPETITIONS: u32 = 5;
+/// How often a small message is repeated at once.
+const QUICK_REPETITIONS: u32 = 5;
 
-/// A message of more bytes is repeated only once. It may be too large for the network, or just slower than the small ones.
+/// A message of more bytes gets one quick repetition. It may be too large for the network or a queue, or just slower than the small ones.
 const SMALL_LEN: usize = 2 << 10;
 
 /// About how many bytes one request repeats. A full queue may have dropped the messages, and would drop a whole window again. The
@@ -38,10 +39,32 @@ pub(super) struct Copies {
 struct Loss {
     /// When the message was first asked for.
     since: Time,
-    /// How often it has been missing although it should have arrived.
-    count: u32,
+    repetitions: u32,
     /// The mark behind its last repetition.
     mark: u64,
+}
+
+impl Loss {
+    /// Decides about a message that is missing, although all its repetitions should have arrived.
+    ///
+    /// Quick repetitions may all have met the same full queue. So a last one follows a heartbeat later, and only for one message at
+    /// a time. The link breaks after two heartbeats, because a message may only be late, and so may the request for it.
+    fn may_repeat(
+        &self,
+        now: Time,
+        heartbeat: Duration,
+        size: usize,
+        is_first_missing: bool,
+    ) -> Result<bool, Broken> {
+        let quick = if size > SMALL_LEN { 1 } else { QUICK_REPETITIONS };
+        let age = now.since(self.since);
+        match self.repetitions.cmp(&quick) {
+            Ordering::Less => Ok(true),
+            Ordering::Equal => Ok(is_first_missing && age >= heartbeat),
+            Ordering::Greater if age / 2 >= heartbeat => Err(Broken::Outgoing),
+            Ordering::Greater => Ok(false),
+        }
+    }
 }
 
 impl Copies {
@@ -72,12 +95,10 @@ impl Copies {
     }
 
     /// Returns the messages to repeat, each with its number. If there are any, the [mark](Self::mark) must follow them.
-    ///
-    /// A message without further repetitions breaks the link, but only if it is still asked for after `patience`.
     pub(super) fn repeat(
         &mut self,
         now: Time,
-        patience: Duration,
+        heartbeat: Duration,
         missing: &Missing,
     ) -> Result<Vec<(u64, Body)>, Broken> {
         let is_ordered = missing.gaps.iter().flat_map(|(first, last)| [first, last]).is_sorted();
@@ -91,14 +112,11 @@ impl Copies {
             let index =
                 sequence.checked_sub(self.forgotten + 1).and_then(|index| usize::try_from(index).ok());
             let (body, size) = index.and_then(|index| self.kept.get(index)).ok_or(Broken::Outgoing)?;
-            let loss = self.losses.entry(sequence).or_insert(Loss { since: now, count: 0, mark: 0 });
-            if missing.mark < loss.mark {
-                // The repetition may still be on its way.
-                continue;
-            }
-            loss.count = loss.count.saturating_add(1);
-            let repetitions = if *size > SMALL_LEN { 1 } else { MAX_REPETITIONS };
-            if loss.count <= repetitions {
+            let loss = self.losses.entry(sequence).or_insert(Loss { since: now, repetitions: 0, mark: 0 });
+            let is_first_missing = missing.gaps.first().is_some_and(|(first, _)| *first == sequence);
+            // Without its mark, the last repetition may still be on its way.
+            if missing.mark >= loss.mark && loss.may_repeat(now, heartbeat, *size, is_first_missing)? {
+                loss.repetitions += 1;
                 loss.mark = next_mark;
                 self.last_mark = next_mark;
                 repeated.push((sequence, body.clone()));
@@ -106,8 +124,6 @@ impl Copies {
                 if repeated_bytes >= BURST_LEN {
                     break;
                 }
-            } else if loss.since + patience <= now {
-                return Err(Broken::Outgoing);
             }
         }
         Ok(repeated)
@@ -124,6 +140,6 @@ impl Copies {
     }
 
     pub(super) fn has_lost_a_repetition(&self) -> bool {
-        self.losses.values().any(|loss| loss.count > 1)
+        self.losses.values().any(|loss| loss.repetitions > 1)
     }
 }

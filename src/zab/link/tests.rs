@@ -162,7 +162,7 @@ fn slow_link_repeats_only_what_was_lost_and_only_once() {
 
 #[test]
 fn message_that_never_arrives_breaks_the_link_after_its_repetitions() {
-    for (len, transmissions) in [(100, 6), (3_000, 2)] {
+    for (len, transmissions) in [(100, 7), (3_000, 3)] {
         let mut pair = Pair::new(|message| if message.sequence == 2 { vec![] } else { vec![1] });
         pair.send(len);
         assert_eq!(pair.run(4 * HEARTBEAT_MILLIS), Err(Broken::Outgoing));
