@@ -96,6 +96,25 @@ fn bid_ends_if_one_kind_of_its_messages_is_always_lost() {
 }
 
 #[test]
+fn message_that_is_always_lost_resets_its_link_and_names_its_sender() {
+    let check = |loses: fn(&Body) -> bool, sender, receiver, reason| {
+        let mut net = Net::new(3, 0, 1);
+        net.form(1, &[2, 3]);
+        net.loses = loses;
+        net.propose(1, 1);
+        net.run(Duration::from_millis(500));
+        assert!(
+            net.server(sender).events.contains(&ZabEvent::LinkReset { peer: sid(receiver), reason }),
+            "{reason}"
+        );
+        net.loses = |_| false;
+        net.commit(1, 1, &[1, 2, 3]);
+    };
+    check(|body| matches!(body, Body::Propose { .. }), 1, 2, "a message of the leader is missing");
+    check(|body| matches!(body, Body::Ack { .. }), 2, 1, "a message of the learner is missing");
+}
+
+#[test]
 fn learner_with_extra_entries_truncates_them_and_gets_the_rest() {
     let mut net = Net::new(3, 0, 3);
     net.start_with_log(1, 5, 1, &[entry(1, 1), entry(1, 2), entry(1, 3)]);
