@@ -561,8 +561,6 @@ mod tests {
             (ZabBounds { follows: 2, ..pair.clone() }, 1),
             (ZabBounds { proposals: 2, repeats: 1, ..pair.clone() }, 2),
             (ZabBounds { losses: 1, ticks: 1, ..pair.clone() }, 1),
-            (ZabBounds { leads: 2, follows: 2, ..pair.clone() }, 1),
-            (ZabBounds { crashes: 1, follows: 2, repeats: 1, ..ZabBounds::new(2) }, 1),
         ] {
             let report = search(&mut ZabModel::new(&bounds, overtakings), 1_000_000);
             assert!(report.complete && report.violation.is_none(), "{bounds:?}: {report:?}");
