@@ -38,7 +38,11 @@ impl Swarm {
     #[doc(hidden)]
     #[must_use]
     pub fn run_consensus_on(&self, seed: u64, links: LinkFaults) -> SwarmReport {
-        let drawn = draw_config(&mut SeededRng::seed_from_u64(seed ^ 0x436f_6e73_656e_7375));
+        let mut drawn = draw_config(&mut SeededRng::seed_from_u64(seed ^ 0x436f_6e73_656e_7375));
+        if links != LinkFaults::default() {
+            // A write that takes over a second interrupts its server on any network.
+            drawn.disk_latency.tail = Rate::NEVER;
+        }
         let world =
             World::with(seed, WorldConfig { voters: 0, observers: 0, keep: self.keep, ..drawn.clone() });
         let servers = (drawn.voters, drawn.observers);
