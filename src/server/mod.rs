@@ -195,9 +195,12 @@ impl Server {
     /// process will return. Sessions continue at the other servers.
     ///
     /// A replica with seeds first hands its vote to an observer, if there is one. It stays a member for
-    /// [`replace_after`](ServerBuilder::replace_after). The handover takes at most five seconds, also without a quorum. It
-    /// takes longer only while the quorum would end without this replica, and a slow observer could still take the vote. The
-    /// server then waits for its disk, and for a machine that is being cloned or encoded.
+    /// [`replace_after`](ServerBuilder::replace_after). If the quorum ends with this replica, it also stays while other
+    /// replicas drain their [services](crate::service::ServiceHandle), so that those can save their work.
+    ///
+    /// Both waits together take at most five seconds, also without a quorum. They take longer only while the quorum would end
+    /// without this replica, and a slow observer could still take the vote. The server then waits for its disk, and for a machine
+    /// that is being cloned or encoded.
     ///
     /// After [`stop_timeout`](ServerBuilder::stop_timeout), this logs an error and returns all the same.
     pub async fn stop(self) {

@@ -18,6 +18,7 @@ mod service;
 mod service_faults;
 mod settings;
 mod slow_links;
+mod stop_together;
 mod support;
 mod surroundings;
 mod tokio_code;

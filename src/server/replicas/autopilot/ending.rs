@@ -3,7 +3,8 @@
 //! An observer that stops waits too. Otherwise the leader might be giving it a vote just then.
 //!
 //! A voter waits longer while the quorum needs it. It counts on another voter only if that one has reported, after the own
-//! announcement, that it stays. So of two voters that stop at once, at least one knows of the other.
+//! announcement, that it stays. So of two voters that stop at once, at least one knows of the other. It waits for an
+//! observer that could take its vote, and for the replicas that still drain, because those may have to write.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -15,7 +16,7 @@ use super::report::{List, Membership, Report, voters, votes};
 use crate::server::ReplicaError;
 use crate::types::{ClusterId, ServerId, Time, Zxid};
 
-/// How long a stop waits, unless the quorum needs it. The server needs a moment more, and orchestrators wait ten seconds or longer.
+/// How long a stop waits, unless a taker must save the quorum. The server needs a moment more, and orchestrators wait ten seconds or longer.
 const STOP_LIMIT: Duration = Duration::from_millis(4_500);
 
 /// How long voters stay after most votes have moved. If the takers stop too in this time, the votes return.
@@ -42,8 +43,7 @@ pub(super) struct Ending {
     deadline: Time,
     /// The observers that a leader has named as takers since the announcement.
     takers: BTreeSet<ServerId>,
-    /// Whether its end would destroy a quorum that an observer could still save.
-    is_needed: bool,
+    need: Need,
     /// Whether a round has carried the announcement to all replicas.
     has_called_all: bool,
     /// Since when this replica is the only member.
@@ -55,8 +55,20 @@ pub(super) struct Ending {
     is_over: bool,
 }
 
+/// Whether the quorum needs this replica.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Need {
+    /// Its end destroys no quorum.
+    None,
+    /// The quorum ends with it, and no observer can prevent that.
+    WithoutTaker,
+    /// The quorum would end with it, but an observer could still take its vote.
+    UntilHandover,
+}
+
 impl Ending {
     pub(super) fn new(core: &mut Core, view: &View, departure: Departure) -> Self {
+        report_draining(core, true);
         announce(core, departure);
         let voters = voters(&view.members).collect();
         Self {
@@ -66,7 +78,7 @@ impl Ending {
             departed_at: None,
             deadline: core.now + core.settings.stop_timeout,
             takers: BTreeSet::new(),
-            is_needed: false,
+            need: Need::None,
             has_called_all: false,
             alone_since: None,
             listed_at: None,
@@ -75,8 +87,9 @@ impl Ending {
         }
     }
 
-    pub(super) fn depart(&mut self, now: Time) {
-        self.departed_at.get_or_insert(now);
+    pub(super) fn depart(&mut self, core: &mut Core) {
+        self.departed_at.get_or_insert(core.now);
+        report_draining(core, false);
     }
 
     pub(super) const fn handle_round(&mut self) {
@@ -91,8 +104,13 @@ impl Ending {
         let Some(own) = core.own.membership().filter(|_| !self.is_over) else { return };
         let report = self.leader(core, own, view).and_then(|(_, leader)| leader.leading.as_ref());
         self.takers.extend(report.into_iter().flat_map(|report| &report.takers));
-        self.is_needed =
-            self.holds_quorum(core, own, view, serving_changed_at) && self.has_taker(core, own, view);
+        self.need = if !self.holds_quorum(core, own, view, serving_changed_at) {
+            Need::None
+        } else if self.has_taker(core, own, view) {
+            Need::UntilHandover
+        } else {
+            Need::WithoutTaker
+        };
         if self.departed_at.is_none() {
             return;
         }
@@ -103,11 +121,15 @@ impl Ending {
             Departure::Leave if is_late => Err(ReplicaError::LastMember),
             Departure::Leave => return,
             _ if has_left => Ok(()),
-            _ if is_late && self.is_needed => {
+            _ if is_late && self.need == Need::UntilHandover => {
                 core.emit(Output::LogLostQuorum);
                 Ok(())
             }
-            _ if is_late || !self.is_needed && self.may_stop(core, own, view, serving_changed_at) => Ok(()),
+            _ if is_late => Ok(()),
+            _ if self.need == Need::WithoutTaker && hears_draining_replica(core, own.cluster) => return,
+            _ if self.need != Need::UntilHandover && self.may_stop(core, own, view, serving_changed_at) => {
+                Ok(())
+            }
             Departure::Stop | Departure::Fail => {
                 // An older leader moves a vote only for a replica that leaves. That replica may return all the same.
                 if !own.is_leaving
@@ -126,7 +148,7 @@ impl Ending {
         let departed_at = self.departed_at.filter(|_| !self.is_over)?;
         match self.departure {
             Departure::Leave => self.alone_since.map(|since| since + LINGER),
-            _ if self.is_needed => Some(self.deadline),
+            _ if self.need == Need::UntilHandover => Some(self.deadline),
             Departure::Stop | Departure::Fail => Some(self.deadline.min(departed_at + STOP_LIMIT)),
         }
     }
@@ -137,7 +159,7 @@ impl Ending {
 
     /// Returns whether the next round must reach all replicas, and not only the leader.
     pub(super) fn calls_all(&self) -> bool {
-        self.departure == Departure::Leave || self.is_needed || !self.has_called_all
+        self.departure == Departure::Leave || self.need != Need::None || !self.has_called_all
     }
 
     /// Returns whether this replica votes in a quorum that the voters who stay do not have.
@@ -251,6 +273,19 @@ fn announce(core: &mut Core, departure: Departure) {
     core.search.hurry();
 }
 
+fn report_draining(core: &mut Core, is_draining: bool) {
+    if let Some(own) = core.own.membership_mut() {
+        own.is_draining = is_draining;
+    }
+}
+
+/// Returns whether another replica drains. The last one to finish may end without a further report, so it must keep answering.
+fn hears_draining_replica(core: &Core, cluster: ClusterId) -> bool {
+    core.members(cluster).any(|(contact, member)| {
+        member.is_draining && contact.is_recent(core.now) && !core.has_missed(contact)
+    })
+}
+
 /// Returns whether a vote could move to this replica or away from it. That needs a replica without a vote, or an even number of
 /// voters.
 fn may_move_votes(core: &Core, own: &Membership, view: &View) -> bool {
@@ -293,7 +328,7 @@ mod tests {
         let mut core = Core::new(Time::ZERO, settings, &record, 1);
         let view = View { is_serving: true, members, ..View::default() };
         let mut ending = Ending::new(&mut core, &view, Departure::Stop);
-        ending.depart(Time::ZERO);
+        ending.depart(&mut core);
         ending.advance(&mut core, &view, Time::ZERO);
         assert!(ending.is_waiting());
         ending.handle_view();

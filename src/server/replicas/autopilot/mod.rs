@@ -77,7 +77,9 @@ impl Autopilot {
             (Input::Written(is_done), Stage::Member(member)) => member.handle_written(core, is_done),
             (Input::HostHangs, Stage::Member(member)) => member.handle_hung_host(core),
             (Input::Announce(departure), Stage::Member(member)) => _ = member.announce(core, departure),
-            (Input::Depart(departure), Stage::Member(member)) => member.announce(core, departure).depart(now),
+            (Input::Depart(departure), Stage::Member(member)) => {
+                member.announce(core, departure).depart(core)
+            }
             // The other inputs answer outputs that this stage does not have.
             _ => {}
         }

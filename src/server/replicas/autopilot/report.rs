@@ -88,6 +88,9 @@ pub(super) struct Membership {
     pub(super) is_leaving: bool,
     #[serde(default)]
     pub(super) is_stopping: bool,
+    /// Whether it has announced its end, but its host still uses the server.
+    #[serde(default)]
+    pub(super) is_draining: bool,
     /// Whether it stops because its service has failed.
     #[serde(default)]
     pub(super) has_failed: bool,
@@ -204,18 +207,17 @@ impl Report {
 impl Membership {
     /// Returns that of a replica whose server does not run yet.
     pub(super) fn new(cluster: ClusterId, server: ServerId, founding: Option<Founding>) -> Box<Self> {
-        let [is_leaving, is_stopping, has_failed, is_serving] = [false; 4];
-        let (list, leading) = (None, None);
         Box::new(Self {
             cluster,
             server,
             founding,
-            is_leaving,
-            is_stopping,
-            has_failed,
-            is_serving,
-            list,
-            leading,
+            is_leaving: false,
+            is_stopping: false,
+            is_draining: false,
+            has_failed: false,
+            is_serving: false,
+            list: None,
+            leading: None,
         })
     }
 
