@@ -82,7 +82,8 @@ impl Default for Timing {
 /// The limits for memory and for the work of a step.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Limits {
-    /// The maximum data size of a node, and of all nodes in a multi together, in bytes. At most 4 MiB.
+    /// The maximum data size of a node, and of all nodes in a multi together, in bytes. At most 4 MiB. The nodes that hold the
+    /// members of the ensemble may always have 64 KiB.
     pub data_len: usize,
     /// How much work one request may cost; see
     /// [`TreeLimits::request_work`](crate::tree::TreeLimits::request_work). The default allows every ordinary multi that

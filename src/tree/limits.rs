@@ -3,11 +3,19 @@ use std::time::Duration;
 /// The size limit for a batch of paths, in bytes. No further path is added once the batch reaches this size.
 pub(super) const LISTED_LEN: usize = 1 << 16;
 
+/// The nodes in which servers keep the members of their ensemble. They grow with it, whatever limit the host's own data has.
+const MEMBERSHIP_NODES: [&str; 4] =
+    ["/zookeeper/config", "/zookeeper/config/next", "/zookeeper/config/notes", "/zookeeper/replicas"];
+
+/// The size that the data of those nodes may always have, in bytes.
+const MEMBERSHIP_DATA_LEN: usize = 64 << 10;
+
 /// Limits of a tree. Use the same values on all servers, except for `lookup_seed`. The limits do not affect how transactions
 /// are applied, but with different limits one server refuses a request that another accepts.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct TreeLimits {
-    /// The largest size of a node's data, and of all data in a multi together, in bytes.
+    /// The largest size of a node's data, and of all data in a multi together, in bytes. The nodes below `/zookeeper` that hold
+    /// the members of the ensemble may always have 64 KiB.
     pub data_len: usize,
     /// The largest number of operations in a multi.
     pub multi_ops: usize,
@@ -37,6 +45,13 @@ pub struct TreeLimits {
     /// Seeds the hash tables of names and quotas. Keep it secret: a client that knows it can choose names that collide.
     /// It has no effect on results, so servers may use different seeds.
     pub lookup_seed: u64,
+}
+
+impl TreeLimits {
+    /// Returns whether a request may have `len` bytes of data, the last of which are for the node at `path`.
+    pub(super) fn allows_data(&self, path: &str, len: usize) -> bool {
+        len <= self.data_len || len <= MEMBERSHIP_DATA_LEN && MEMBERSHIP_NODES.contains(&path)
+    }
 }
 
 impl Default for TreeLimits {

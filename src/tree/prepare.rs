@@ -208,7 +208,7 @@ impl Validator<'_> {
         }
         self.outstanding.begin();
         let mut txns = Vec::with_capacity(writes.len());
-        let mut remaining = self.tree.limits.data_len;
+        let mut total = 0_usize;
         for (index, write) in writes.iter().enumerate() {
             let data = match write {
                 Write::Create { data, .. } | Write::SetData { data, .. } => {
@@ -216,12 +216,11 @@ impl Validator<'_> {
                 }
                 _ => 0,
             };
-            let txn = match remaining.checked_sub(data) {
-                Some(left) => {
-                    remaining = left;
-                    self.single(write, conditions.of(index))
-                }
-                None => Err(ErrorCode::BadArguments),
+            total = total.saturating_add(data);
+            let txn = if self.tree.limits.allows_data(path_of(write), total) {
+                self.single(write, conditions.of(index))
+            } else {
+                Err(ErrorCode::BadArguments)
             };
             match txn {
                 Ok(txn) => txns.push(txn),
@@ -263,7 +262,7 @@ impl Validator<'_> {
         acl: &Acl,
         mode: CreateMode,
     ) -> Result<Txn, ErrorCode> {
-        self.check_data_len(data)?;
+        self.check_data_len(path, data)?;
         let parent = path.parent_str().filter(|_| !path.as_str().contains('\0'));
         let parent = parent.ok_or(ErrorCode::BadArguments)?;
         let acl = self.finish_acl(acl)?;
@@ -360,7 +359,7 @@ impl Validator<'_> {
         data: Option<&Bytes>,
         expected: ExpectedVersion,
     ) -> Result<Txn, ErrorCode> {
-        self.check_data_len(data)?;
+        self.check_data_len(path, data)?;
         let path = path.parse().map_err(|_| ErrorCode::BadArguments)?;
         let node = self.view(path.as_str())?;
         self.require(&node, Permissions::WRITE)?;
@@ -485,8 +484,8 @@ impl Validator<'_> {
             .inspect(Acl::build_index)
     }
 
-    fn check_data_len(&self, data: Option<&Bytes>) -> Result<(), ErrorCode> {
-        let fits = data.is_none_or(|data| data.len() <= self.tree.limits.data_len);
+    fn check_data_len(&self, path: &RequestPath, data: Option<&Bytes>) -> Result<(), ErrorCode> {
+        let fits = data.is_none_or(|data| self.tree.limits.allows_data(path.as_str(), data.len()));
         if fits { Ok(()) } else { Err(ErrorCode::BadArguments) }
     }
 

@@ -17,6 +17,19 @@ fn data_limit_applies_to_one_write_and_to_a_whole_multi() {
 }
 
 #[test]
+fn small_data_limit_spares_only_the_nodes_with_the_members() {
+    let limits = TreeLimits { data_len: 4, ..TreeLimits::default() };
+    assert!(limits.allows_data("/zookeeper/replicas", 64 << 10));
+    assert!(!limits.allows_data("/zookeeper/replicas", (64 << 10) + 1));
+
+    let mut leader = TestLeader::with_limits(limits);
+    leader.write(&create_with("/zookeeper/replicas", "12345")).unwrap();
+    assert_eq!(leader.refused(&create_with("/zookeeper/other", "12345")), ErrorCode::BadArguments);
+    let both = Write::Multi(vec![set("/zookeeper/replicas", "12345"), create_with("/a", "1")]);
+    assert_eq!(leader.write(&both), Err(Refusal { code: ErrorCode::BadArguments, operation: Some(1) }));
+}
+
+#[test]
 fn read_multi_answers_each_read_and_limits_their_number() {
     let mut leader = TestLeader::with_limits(TreeLimits { multi_reads: 3, ..TreeLimits::default() });
     leader.create("/a");

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use bytes::Bytes;
 use parking_lot::Mutex;
-use quorate::peer::{Ensemble, MemberChange, PeerConfig};
+use quorate::peer::{Ensemble, Limits, MemberChange, PeerConfig};
 use quorate::transport::{Hub, HubTransport, Transport};
 use quorate::{ClusterId, Lane, Server, ServerId};
 use quorate_sim::World;
@@ -41,6 +41,26 @@ fn servers_bootstrap_nothing_if_the_builder_or_the_config_forbids_it() {
             assert_eq!(serves(&world, &servers[0]).await, bootstraps, "{in_config:?}, {may_found}");
         });
     }
+}
+
+#[test]
+fn replica_joins_and_takes_a_vote_however_small_the_limit_for_data_is() {
+    check(0..1, async |world: World| {
+        let start = |number| {
+            Replica::with(&world, &format!("app-{number}.app"), |builder| {
+                builder.limits(Limits { data_len: 8, ..Limits::default() })
+            })
+        };
+        let [first, second, third] = [0, 1, 2].map(start);
+        first.ready(&world).await;
+        let newcomer = start(3);
+        world.timeout(seconds(20), newcomer.ready(&world)).await.unwrap();
+        let stopped = first.id().await;
+        first.stop().await;
+        let voters = vec![second.id().await, third.id().await, newcomer.id().await];
+        newcomer.until_members(voters, vec![stopped]).await;
+        assert!(newcomer.client().await.put("/large", "123456789").await.is_err());
+    });
 }
 
 #[test]
