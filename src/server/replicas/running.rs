@@ -43,16 +43,16 @@ impl Running {
                 Output::Observe => self.driver.spawn(observe(&node)),
                 Output::Read => self.request(
                     &node,
-                    |stored| Input::Read(stored.flatten()),
+                    |stored| Input::Read(stored.ok().flatten()),
                     move |client| async move { requests::read(&client, cluster).await },
                 ),
                 Output::WriteRules(rules, version) => {
-                    self.request(&node, written, move |client| async move {
+                    self.request(&node, Input::Written, move |client| async move {
                         requests::write_rules(&client, &rules, version).await
                     })
                 }
                 Output::ChangeMembers(list, version) => {
-                    self.request(&node, written, move |client| async move {
+                    self.request(&node, Input::Written, move |client| async move {
                         requests::change_members(&client, &list, version).await
                     })
                 }
@@ -60,6 +60,11 @@ impl Running {
                 Output::GiveWay => node.give_way(),
                 Output::Ready => node.set_ready(),
                 Output::Problems(problems) => node.set_problems(problems),
+                Output::LogRefusal(error) => tracing::warn!(
+                    error = ?error.to_string(),
+                    "the leader cannot store a change of the replicas, and keeps trying. Until it succeeds, no replica joins and \
+                     no vote moves. Check the `limits` and the free disk space"
+                ),
                 Output::LogLostQuorum => tracing::error!(
                     "this replica stops although the quorum needs its vote, because no observer has taken it within \
                      `stop_timeout`. Start this replica again with its directory"
@@ -72,26 +77,23 @@ impl Running {
         }
     }
 
-    /// Starts a request of the leader. `to_input` gets `None` if it fails.
+    /// Starts a request of the leader.
     fn request<T: 'static, F: Future<Output = Result<T, ClientError>> + Send + 'static>(
         &mut self,
         node: &Node,
-        to_input: fn(Option<T>) -> Input,
+        to_input: fn(Result<T, ClientError>) -> Input,
         request: impl FnOnce(Client) -> F,
     ) {
         let usable = self.client.take().map(|(client, _)| client).filter(|client| !client.state().is_final());
-        let Some(client) = usable.or_else(|| requests::privileged_client(node).ok()) else {
-            return self.driver.shared.feed(to_input(None));
+        let client = match usable.map_or_else(|| requests::privileged_client(node), Ok) {
+            Ok(client) => client,
+            Err(error) => return self.driver.shared.feed(to_input(Err(error))),
         };
         let log = |error: &ClientError| tracing::debug!(%error, "the members were not changed; trying again");
         let (request, handle) = abortable(request(client.clone()));
-        self.driver.spawn(request.map(move |result| Some(to_input(result.ok()?.inspect_err(log).ok()))));
+        self.driver.spawn(request.map(move |result| Some(to_input(result.ok()?.inspect_err(log)))));
         self.client = Some((client, handle));
     }
-}
-
-const fn written(done: Option<()>) -> Input {
-    Input::Written(done.is_some())
 }
 
 /// Asks the server for its status. The future does not keep the server running.

@@ -302,9 +302,9 @@ fn may_move_votes(core: &Core, own: &Membership, view: &View) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use super::super::Settings;
     use super::super::record::{Identity, Record, State};
     use super::super::report::Entry;
+    use super::super::tests::settings;
     use super::*;
 
     #[test]
@@ -314,18 +314,7 @@ mod tests {
         let (cluster, initial) = (ClusterId::new(1), members.clone());
         let state = State::Member(Identity { cluster, server, initial, founding: None, needs_format: false });
         let record = Record { state, ..Record::new(1, address.clone()) };
-        let settings = Settings {
-            address,
-            seeds: Vec::new(),
-            name: None,
-            zone: None,
-            voters: 1,
-            may_found: true,
-            replace_after: Some(Duration::from_secs(60)),
-            stop_timeout: Duration::from_secs(25),
-            old_leases: None,
-        };
-        let mut core = Core::new(Time::ZERO, settings, &record, 1);
+        let mut core = Core::new(Time::ZERO, settings(&address), &record, 1);
         let view = View { is_serving: true, members, ..View::default() };
         let mut ending = Ending::new(&mut core, &view, Departure::Stop);
         ending.depart(&mut core);

@@ -7,6 +7,7 @@ use super::record::{Identity, Record};
 use super::report::{List, Report};
 use super::rules::Rules;
 use super::search::{Failure, Target};
+use crate::client::ClientError;
 use crate::peer::EnsembleProblem;
 use crate::server::ReplicaError;
 use crate::types::{ServerId, Zxid};
@@ -25,8 +26,8 @@ pub(crate) enum Input {
     Observed(Box<View>),
     /// The result of [`Output::Read`]. `None` if the read has failed, or the ensemble has not stored its members yet.
     Read(Option<Stored>),
-    /// Whether [`Output::WriteRules`] or [`Output::ChangeMembers`] has succeeded.
-    Written(bool),
+    /// The result of [`Output::WriteRules`] or [`Output::ChangeMembers`].
+    Written(Result<(), ClientError>),
     /// The host accepts no calls for this replica. This is repeated every few seconds while it lasts.
     HostHangs,
     /// The host will end this replica soon, but still needs its server.
@@ -69,6 +70,8 @@ pub(crate) enum Output {
     Ready,
     /// The conditions that an operator has to end have changed to these.
     Problems(Vec<EnsembleProblem>),
+    /// Log that the ensemble has refused a write of its leader.
+    LogRefusal(ClientError),
     /// Log that the replica ends although the quorum needs it.
     LogLostQuorum,
     /// The host may stop the server now. This answers [`Input::Depart`].

@@ -10,7 +10,8 @@ use super::io::{Output, Stored, View};
 use super::plan::{Situation, plan};
 use super::report::{LeaderReport, List, Membership, Report, voters, votes};
 use super::rules::Rules;
-use crate::types::{ClusterId, ServerId, Time, Zxid};
+use crate::client::ClientError;
+use crate::types::{ClusterId, ErrorCode, ServerId, Time, Zxid};
 
 /// How long a voter may be absent before an observer gets its vote.
 const VOTE_ABSENCE: Duration = Duration::from_secs(5);
@@ -30,6 +31,15 @@ const LASTING: Duration = Duration::from_secs(30);
 /// The longest time between two views that counts as an absence. While this process was paused, the others may have been present.
 const MAX_GAP: Duration = Duration::from_secs(1);
 
+/// The refusals of a write whose plan or session is merely outdated. The next attempt corrects that.
+const OUTDATED: [ErrorCode; 5] = [
+    ErrorCode::BadVersion,
+    ErrorCode::NodeExists,
+    ErrorCode::ReconfigInProgress,
+    ErrorCode::NewConfigNoQuorum,
+    ErrorCode::SessionExpired,
+];
+
 /// For how long a replica has missed each absent member while it led.
 pub(super) type Absences = BTreeMap<ServerId, Duration>;
 
@@ -37,6 +47,8 @@ pub(super) struct Leader {
     cluster: ClusterId,
     server: ServerId,
     request: Option<Request>,
+    /// The refusal that was logged last, unless a write has succeeded since.
+    refusal: Option<ErrorCode>,
     /// The ids of the new replicas that are waiting, by disk. They are in the stored rules.
     admitted: BTreeMap<u64, ServerId>,
     absences: Absences,
@@ -78,6 +90,7 @@ impl Leader {
             cluster,
             server,
             request: None,
+            refusal: None,
             admitted: BTreeMap::new(),
             absences,
             last_view: now,
@@ -175,11 +188,27 @@ impl Leader {
         core.emit(Output::ChangeMembers(list, version));
     }
 
-    pub(super) fn handle_written(&mut self, core: &mut Core, is_done: bool) {
-        if let (Some(Request::Rules(admitted)), true) = (self.request.take(), is_done) {
+    pub(super) fn handle_written(&mut self, core: &mut Core, result: Result<(), ClientError>) {
+        let request = self.request.take();
+        if let Err(error) = result {
+            return self.log_refusal(core, error);
+        }
+        if let Some(Request::Rules(admitted)) = request {
             self.admitted = admitted;
         }
-        core.has_news |= is_done;
+        self.refusal = None;
+        core.has_news = true;
+    }
+
+    /// Logs a refusal once, although the write is repeated at each view.
+    fn log_refusal(&mut self, core: &mut Core, error: ClientError) {
+        if let Some(code) = error.code()
+            && !OUTDATED.contains(&code)
+            && self.refusal != Some(code)
+        {
+            self.refusal = Some(code);
+            core.emit(Output::LogRefusal(error));
+        }
     }
 
     fn known<'a>(&self, core: &'a Core) -> BTreeMap<ServerId, Known<'a>> {
@@ -354,4 +383,34 @@ fn is_stuck(view: &View) -> bool {
     let has_gone =
         |server| view.members.get(&server).is_some_and(|it| !it.votes) && !view.present.contains(&server);
     view.next.as_ref().is_some_and(|next| voters(next).any(has_gone))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::record::Record;
+    use super::super::tests::settings;
+    use super::*;
+
+    #[test]
+    fn lasting_refusal_is_logged_once_and_an_outdated_plan_never() {
+        let record = Record::new(1, "app-0:1".to_owned());
+        let mut core = Core::new(Time::ZERO, settings("app-0:1"), &record, 1);
+        let mut leader = Leader::new(Time::ZERO, ClusterId::new(1), ServerId::new(1), Absences::new());
+        let refused = |code: ErrorCode| Err(ClientError::Refused(code.into()));
+        for (result, is_logged) in [
+            (refused(ErrorCode::BadVersion), false),
+            (Err(ClientError::SessionExpired), false),
+            (refused(ErrorCode::BadArguments), true),
+            (refused(ErrorCode::BadArguments), false),
+            (Ok(()), false),
+            (refused(ErrorCode::BadArguments), true),
+        ] {
+            leader.handle_written(&mut core, result.clone());
+            assert_eq!(
+                matches!(core.outputs.pop_front(), Some(Output::LogRefusal(_))),
+                is_logged,
+                "{result:?}"
+            );
+        }
+    }
 }

@@ -74,7 +74,7 @@ impl Autopilot {
             (Input::Persisted, Stage::Joining(joining)) => joining.handle_persisted(core),
             (Input::Observed(view), Stage::Member(member)) => member.handle_view(core, *view),
             (Input::Read(stored), Stage::Member(member)) => member.handle_stored(core, stored),
-            (Input::Written(is_done), Stage::Member(member)) => member.handle_written(core, is_done),
+            (Input::Written(result), Stage::Member(member)) => member.handle_written(core, result),
             (Input::HostHangs, Stage::Member(member)) => member.handle_hung_host(core),
             (Input::Announce(departure), Stage::Member(member)) => _ = member.announce(core, departure),
             (Input::Depart(departure), Stage::Member(member)) => {

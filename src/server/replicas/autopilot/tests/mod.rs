@@ -3,3 +3,22 @@
 mod formats;
 mod founding;
 mod net;
+
+use std::time::Duration;
+
+use super::Settings;
+
+/// Returns the settings of a single replica.
+pub(super) fn settings(address: &str) -> Settings {
+    Settings {
+        address: address.to_owned(),
+        seeds: Vec::new(),
+        name: None,
+        zone: None,
+        voters: 1,
+        may_found: true,
+        replace_after: Some(Duration::from_secs(60)),
+        stop_timeout: Duration::from_secs(25),
+        old_leases: None,
+    }
+}
