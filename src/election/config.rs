@@ -24,7 +24,8 @@ pub struct ElectionConfig {
 }
 
 impl ElectionConfig {
-    /// Returns a configuration in which a majority of `voters` decides, with timeouts for servers on one network.
+    /// Returns a configuration in which a majority of `voters` decides, with timeouts for servers on one network: a
+    /// `finalize_wait` of 50 ms, and resend intervals from 50 ms to 2 s.
     #[must_use]
     pub fn majority(server: ServerId, voters: impl IntoIterator<Item = ServerId>) -> Self {
         let voters = VoterList::equal(voters);

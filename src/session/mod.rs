@@ -37,12 +37,15 @@
 //! 1. Change [`Sessions`] only when a [transaction](crate::types::Txn) is applied, so that all servers have the same table at the
 //!    same zxid. A session's id is the zxid of its `CreateSession`, and the leader draws its password at random.
 //! 2. On a new leader, create empty deadlines and owners, and [insert](SessionDeadlines::insert) every session with its full timeout.
-//!    From then on, insert each new session, and [remove](SessionDeadlines::remove) each closed one.
-//! 3. Pass the clients' heartbeats to the leader, which calls [`SessionDeadlines::touch`].
+//!    From then on, insert each new session, and [remove](SessionDeadlines::remove) each closed one. [Set its owner](SessionOwners::set)
+//!    whenever a connection opens or resumes a session.
+//! 3. Pass the clients' heartbeats to the leader, which calls [`SessionDeadlines::touch`]. With
+//!    [`Zab::forward_urgent`](crate::zab::Zab::forward_urgent), they wait behind no write.
 //! 4. Call [`SessionDeadlines::poll_expired`] at each [deadline](SessionDeadlines::next_deadline). A longer pause can count as a stall,
 //!    and postpone every expiry.
 //! 5. To close a session, call [`Tree::prepare_close`](crate::tree::Tree::prepare_close), and propose `CloseSession` with the number of
-//!    paths that it returns. The tree deletes these ephemerals when it applies that transaction for the session.
+//!    paths that it returns. The tree deletes these ephemerals when it applies that transaction for the session. Until then, the
+//!    table does not show the close. So the leader keeps its own set of these sessions, and refuses their writes.
 //! 6. Put [`Sessions::save`] into each snapshot.
 
 mod answers;

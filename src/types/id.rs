@@ -149,7 +149,7 @@ impl fmt::Debug for EnsembleId {
 pub struct SessionId(u64);
 
 impl SessionId {
-    /// No session. Transactions that the quorum creates by itself have this id.
+    /// No session. Transactions that the quorum creates by itself have this id, unless they close a session.
     pub const NONE: Self = Self(0);
 
     /// Creates the id from its 64-bit form.

@@ -102,6 +102,9 @@ pub struct SnapshotChunk {
 }
 
 /// The state that a storage found when it was opened.
+///
+/// In an empty storage, each field is zero, empty or its default, apart from `disk_state`. That is [`DiskState::Intact`] for a server
+/// of a new ensemble, and [`DiskState::MaybeLost`] for one that may have lost its disk.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Recovered {
     /// The newest epoch that the server has accepted: it follows no leader of an older one.

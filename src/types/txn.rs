@@ -8,7 +8,8 @@ use super::{
 /// A transaction: a state change, who requested it, and when. The log stores its zxid beside it.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Transaction {
-    /// The session that requested it, or [`SessionId::NONE`] if no session requested it.
+    /// The session that requested it, or [`SessionId::NONE`] if no session requested it. A `CreateSession` has the session
+    /// that it opens. A `CloseSession` has the session that it closes, also at an expiry.
     pub session: SessionId,
     /// The leader's wall-clock time when it created the transaction.
     pub time: WallTime,
@@ -47,6 +48,9 @@ pub enum EntryKind {
 
 /// The connection that waits for the answer to a transaction. Only the server that the client is connected to sends the
 /// answer.
+///
+/// A restart applies old transactions again, with their origins. So answer only requests that are open, and do not reuse the
+/// [`ClientId`]s of an earlier start.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Origin {
     /// The server that the client is connected to.

@@ -51,7 +51,8 @@ pub(crate) struct Patience {
 }
 
 impl ZabConfig {
-    /// Returns a configuration in which a majority of `voters` decides, with timeouts for servers on one network.
+    /// Returns a configuration in which a majority of `voters` decides, with timeouts for servers on one network: a heartbeat
+    /// every 100 ms, a `sync_timeout` of 1 s, and an `init_timeout` of 2 s.
     #[must_use]
     pub fn majority(server: ServerId, voters: impl IntoIterator<Item = ServerId>) -> Self {
         let voters = VoterList::equal(voters);

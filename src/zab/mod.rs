@@ -65,11 +65,12 @@
 //!
 //! | when | the host |
 //! |---|---|
-//! | the server has no role, and [is settled](Zab::is_settled) | [starts](crate::election::Election::start) one election, with a vote from [`Zab::candidate`] |
+//! | the server starts, or its role has ended | waits for [`Zab::is_settled`], and then [starts](crate::election::Election::start) the election once, with a vote from [`Zab::candidate`] |
 //! | the election outputs `Decided` | calls [`Zab::lead`] if this server was elected, and otherwise [`Zab::follow`] |
 //! | ZAB outputs `Established` or `Synced` | [updates the vote](crate::election::Election::update_vote) to `Vote { epoch, zxid: Zxid::new(epoch, 0), sid: leader }` |
-//! | ZAB outputs `SteppedDown` | [stops](crate::election::Election::stop) the election, and begins again at the first row; after `Conflict` or `EpochsExhausted`, it stops the server |
+//! | ZAB outputs `SteppedDown`, or the host has called [`Zab::step_down`] | [stops](crate::election::Election::stop) the election, and begins again at the first row; after `Conflict` or `EpochsExhausted`, it stops the server |
 //! | the voters have changed | passes [`Zab::quorum`] to [the election](crate::election::Election::set_quorum) |
+//! | the process of a peer has ended | may report that to [ZAB](Zab::handle_peer_gone) and to [the election](crate::election::Election::handle_peer_gone), so that a failover waits for no timeout |
 //!
 //! # The protocol
 //!
@@ -319,8 +320,8 @@ impl Zab {
         }
     }
 
-    /// Ends the role. Writes in progress still complete. The next election must wait until the server
-    /// [is settled](Self::is_settled).
+    /// Ends the role, without an output of `SteppedDown`. Writes in progress still complete. The next election must wait until the
+    /// server [is settled](Self::is_settled).
     pub fn step_down(&mut self, now: Time) {
         self.end_role(now);
     }
