@@ -12,18 +12,15 @@ use futures::future::BoxFuture;
 use hyper_util::rt::TokioIo;
 use quorate::service::BoxError;
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
-/// Counts how often replicas have passed a request on.
-const HOPS: &str = "x-job-hops";
-
-/// A shard can move while its request is on the way. But two replicas can also each think for a moment that the other is the owner.
-const MAX_HOPS: u16 = 8;
+/// The header for the milliseconds that a forwarded request has spent on other replicas.
+const AGE: &str = "x-job-age";
 
 /// The largest job, in bytes.
 const MAX_JOB_LEN: usize = 64 << 10;
 
-/// How long a request may wait for an owner. It waits twice as long for another replica.
+/// How long a request may wait for an owner, or pass between replicas. It waits twice as long for another replica.
 pub const PATIENCE: Duration = Duration::from_secs(2);
 
 /// How long a shutdown waits for the open requests, and then for their responses to be sent.
@@ -59,7 +56,15 @@ pub struct App {
 pub struct Job {
     pub name: String,
     pub content: Bytes,
-    hops: u16,
+    arrived: Instant,
+    /// The time that it has spent on other replicas, if it was forwarded.
+    age_at_arrival: Option<Duration>,
+}
+
+impl Job {
+    fn age(&self) -> Duration {
+        self.age_at_arrival.unwrap_or_default() + self.arrived.elapsed()
+    }
 }
 
 impl<S: Send + Sync> FromRequest<S> for Job {
@@ -70,22 +75,27 @@ impl<S: Send + Sync> FromRequest<S> for Job {
         if name.len() > 100 || !name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-') {
             return Err(StatusCode::BAD_REQUEST);
         }
-        let hops = request.headers().get(HOPS).and_then(|hops| hops.to_str().ok()?.parse().ok()).unwrap_or(0);
+        let age = request.headers().get(AGE).and_then(|age| age.to_str().ok()?.parse().ok());
         let content =
             to_bytes(request.into_body(), MAX_JOB_LEN).await.map_err(|_| StatusCode::PAYLOAD_TOO_LARGE)?;
-        Ok(Self { name, content, hops })
+        Ok(Self { name, content, arrived: Instant::now(), age_at_arrival: age.map(Duration::from_millis) })
     }
 }
 
 impl App {
-    /// Passes a job to its owner, unless it has been passed on too often.
+    /// Passes a job to its owner, unless it has been passed on for too long.
+    ///
+    /// Two replicas can point to each other while the new owner waits for its disk. So the limit is a time, not a number of hops.
     pub async fn forward(&self, owner: &str, job: Job) -> Result<StatusCode, StatusCode> {
-        if job.hops >= MAX_HOPS {
+        if job.age() >= PATIENCE {
             return Err(StatusCode::SERVICE_UNAVAILABLE);
         }
-        // The pause lets the router of the other replica catch up.
-        sleep(Duration::from_millis(10) * u32::from(job.hops)).await;
-        let request = Request::put(format!("/jobs/{}", job.name)).header(HOPS, job.hops + 1);
+        if let Some(age) = job.age_at_arrival {
+            // The pause lets the other router catch up. It grows, because each hop keeps a connection open.
+            sleep(age.clamp(Duration::from_millis(10), Duration::from_millis(200))).await;
+        }
+        let request =
+            Request::put(format!("/jobs/{}", job.name)).header(AGE, job.age().as_millis().to_string());
         match timeout(2 * PATIENCE, send(self.connect, owner, request, job.content)).await {
             Ok(Ok(status)) => Ok(status),
             #[cfg(test)]

@@ -10,12 +10,13 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use axum::http::{Request, StatusCode};
+use axum::routing::put;
 use quorate::SeededRng;
 use quorate::service::{BoxError, shutdown_signal};
 use quorate_sim::{World, WorldConfig, check_determinism, check_with, net};
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
-use app::{App, Connect, send};
+use app::{App, Connect, Job, PATIENCE, send};
 
 const CONNECT: Connect = |address| Box::pin(async { Ok(Box::new(net::connect(address).await?) as _) });
 
@@ -33,9 +34,9 @@ fn address_of(replica: u64) -> String {
     format!("app-{replica}.app:8080")
 }
 
-fn start_replica(world: &World, number: u64, ledger: &Shared<Ledger>, has_bug: bool) {
+fn app_of(number: u64, ledger: &Shared<Ledger>, has_bug: bool) -> App {
     let ledger = Arc::clone(ledger);
-    let app = App {
+    App {
         dir: "data".into(),
         address: address_of(number),
         seeds: vec!["app:8080".into()],
@@ -44,7 +45,11 @@ fn start_replica(world: &World, number: u64, ledger: &Shared<Ledger>, has_bug: b
         connect: CONNECT,
         runner: Arc::new(move |name, _| _ = ledger.lock().unwrap().ran.insert(name.to_owned())),
         has_bug,
-    };
+    }
+}
+
+fn start_replica(world: &World, number: u64, ledger: &Shared<Ledger>, has_bug: bool) {
+    let app = app_of(number, ledger, has_bug);
     world.host(&format!("app-{number}.app"), move |_| {
         let app = app.clone();
         async move {
@@ -123,6 +128,23 @@ async fn loses_no_job(world: World) {
 #[test]
 fn accepted_jobs_run_under_faults() {
     check_with(0..4, &WorldConfig::without_servers(), loses_no_job);
+}
+
+#[test]
+fn job_that_goes_in_a_circle_is_refused_only_after_its_time() {
+    check_with(0..1, &WorldConfig::without_servers(), async |world: World| {
+        let host = world.host("app-0.app", |_| async {
+            let app = app_of(0, &Shared::default(), false);
+            let to_itself = |job: Job| async move { app.forward(&app.address, job).await };
+            let routes = axum::Router::new().route("/jobs/{name}", put(to_itself));
+            tokio::spawn(axum::serve(net::listen(8080)?, routes).into_future());
+            let began = Instant::now();
+            assert_eq!(request(0, Request::put("/jobs/first")).await, Some(StatusCode::SERVICE_UNAVAILABLE));
+            assert!((PATIENCE..2 * PATIENCE).contains(&began.elapsed()), "{:?}", began.elapsed());
+            Ok::<_, BoxError>(())
+        });
+        host.exited().await;
+    });
 }
 
 #[test]
