@@ -6,6 +6,7 @@ mod expiry;
 mod fleets;
 mod http_drain;
 mod interrupted_restore;
+mod longer_tick;
 mod machines;
 mod mistakes;
 mod moves;

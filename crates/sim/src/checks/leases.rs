@@ -75,6 +75,12 @@ impl Leases {
         Self { stall_guard, max_excused, state: Arc::default() }
     }
 
+    /// Returns another handle to the same state, for a server that runs with this timing.
+    #[cfg(feature = "tokio-no-provider")]
+    pub(crate) fn with_timing(&self, timing: &quorate::peer::Timing) -> Self {
+        Self { stall_guard: timing.tick, max_excused: timing.sync_timeout() / 2, ..self.clone() }
+    }
+
     /// Forgets a server whose process has ended.
     pub(crate) fn down(&self, server: ServerId) {
         self.state.lock().servers.remove(&server);

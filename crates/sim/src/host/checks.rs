@@ -215,17 +215,17 @@ impl EnsembleChecks {
     }
 
     /// Returns what passes the steps of a server to these checks.
-    pub(super) fn probe(&self, world: &World, server: ServerId) -> Probe {
+    pub(super) fn probe(&self, world: &World, config: &PeerConfig) -> Probe {
         let inner = world.inner();
         Probe {
-            server,
+            server: config.server,
             executor: inner.executor().clone(),
             trace: inner.trace.clone(),
             checker: self.checker.clone(),
             timeline: inner.timeline.clone(),
             oracle: self.oracle.clone(),
             coverage: inner.coverage.clone(),
-            leases: self.leases.clone(),
+            leases: self.leases.with_timing(&config.timing),
             ledger: Ledger::default(),
             ensembles: self.ensembles.clone(),
             led: Mutex::new(false),

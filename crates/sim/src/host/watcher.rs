@@ -115,7 +115,7 @@ impl HostWatcher {
         }
         let run = checks.begin(&world, self.actor, &start, disk.as_ref());
         *start.storage = Arc::new(checks.storage(&world, server, Arc::clone(start.storage), disk));
-        let (host, probe) = (self.clone(), checks.probe(&world, server));
+        let (host, probe) = (self.clone(), checks.probe(&world, start.config));
         Some(Arc::new(ServerMonitor {
             host,
             checks,
