@@ -116,6 +116,7 @@ points! {
     CopiesDiffer = "servers were restored from different backups, and none has a quorum, so no progress is demanded",
     QuorumSplitByHistories = "no quorum runs because servers have met another history, so no progress is demanded",
     MemberHasOtherData = "a member has another ensemble's data or another history, so only the others must serve",
+    StartOnlyHashes = "a server only hashes a large machine while another one starts",
 }
 
 impl CoveragePoint {
@@ -131,6 +132,8 @@ impl CoveragePoint {
                 | Self::HalfOfDisksLost
                 | Self::CopiesDiffer
                 | Self::QuorumSplitByHistories
+                // Only worlds of machines reach this.
+                | Self::StartOnlyHashes
                 // Only worlds of replicas reach this.
                 | Self::CopyRunsBesideOriginal
         )

@@ -267,6 +267,7 @@ fn release<C: Commands, const VERSION: u16>(habits: Habits) -> Release {
         version: Some(VERSION),
         call: Arc::new(move |caller| Box::pin(call::<C, VERSION>(caller, habits))),
         kind: ReleaseKind::Ordinary,
+        has_ballast: false,
     }
 }
 

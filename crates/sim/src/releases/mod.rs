@@ -1,6 +1,7 @@
 //! Runs a host's own state machine in random worlds, and rolls out its releases.
 
 mod accounts;
+mod ballast;
 mod hash_keys;
 mod release;
 mod rollout;
@@ -72,12 +73,15 @@ impl Swarm {
 
     /// Like [`run`](Self::run), with a machine of the simulator whose releases are rolled out, held back, rolled back or removed.
     /// Some releases drop old code, and some make a server diverge. Its clients know which replies and answers they must get.
+    /// One world in eight also has a machine of more than 1 MiB.
     #[must_use]
     pub fn run_rollout(&self, seed: u64) -> SwarmReport {
         hash_keys::HashKeys::restart(seed);
-        self.run_releases(
-            seed,
-            &accounts::draw_releases(&mut SeededRng::seed_from_u64(seed ^ 0x526f_6c6c_6f75_7400)),
-        )
+        let mut releases =
+            accounts::draw_releases(&mut SeededRng::seed_from_u64(seed ^ 0x526f_6c6c_6f75_7400));
+        if seed % 8 == 7 {
+            releases = releases.into_iter().map(ballast::add).collect();
+        }
+        self.run_releases(seed, &releases)
     }
 }

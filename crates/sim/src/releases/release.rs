@@ -24,6 +24,8 @@ pub struct Release {
     /// Makes some calls in one session.
     pub(super) call: Arc<dyn Fn(Caller) -> BoxFuture<'static, ()> + Send + Sync>,
     pub(super) kind: ReleaseKind,
+    /// Whether it also has the [large machine](super::ballast).
+    pub(super) has_ballast: bool,
 }
 
 /// What the operator does with a release. All but the first kind are only for worlds without faults.
@@ -79,6 +81,7 @@ impl Release {
             version: Some(M::VERSION),
             call: Arc::new(call),
             kind: ReleaseKind::Ordinary,
+            has_ballast: false,
         }
     }
 }

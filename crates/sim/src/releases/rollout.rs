@@ -17,7 +17,8 @@ use quorate::peer::Limits;
 use quorate::types::{SeededRng, ServerId, Time};
 
 use super::release::{Caller, Release, ReleaseKind, fail};
-use crate::{Case, FinalFaults, Latency, Plan, Process, SimServer, Swarm, SwarmReport, World};
+use super::{NAME, ballast};
+use crate::{Case, CoveragePoint, FinalFaults, Latency, Plan, Process, SimServer, Swarm, SwarmReport, World};
 
 /// How many processes send commands.
 const SENDERS: usize = 3;
@@ -52,6 +53,9 @@ impl Swarm {
         let releases: Arc<[_]> = releases.iter().filter(is_possible).cloned().map(draw_copies).collect();
         let limits = &mut case.config.limits;
         limits.data_len = Limits::default().data_len;
+        if releases.iter().any(|release| release.has_ballast) {
+            ballast::lift_limits(limits);
+        }
         if releases.iter().any(|release| release.kind == ReleaseKind::DropsOldCode) {
             (limits.log_window, limits.snapshot_every) =
                 (limits.log_window.min(16), limits.snapshot_every.min(128));
@@ -106,9 +110,13 @@ impl Rollout {
                 world.sleep(Duration::from_micros(rng.below(longest_pause))).await;
                 let Some(server) = servers.get(place) else { continue };
                 world.with_machine(server.id(), |machine| machine.has_newer_program = true);
+                let only_hashed = ballast::only_hashed();
                 server.set_machines(&release.machines);
                 self.running.lock().splice(place..=place, [index]);
                 self.demand("not all servers serve", None).await;
+                if ballast::only_hashed() > only_hashed {
+                    world.inner().coverage.sometimes(CoveragePoint::StartOnlyHashes);
+                }
             }
             let what = format!("version {:?} is not in effect", release.version);
             self.demand(&what, Some(&|it| it.version == release.version)).await;
@@ -186,7 +194,7 @@ impl Rollout {
             if let Some(cause) = machines.iter().find_map(|it| it.second_copy_failure.clone()) {
                 fail(&self.world, cause);
             }
-            if !machines.iter().all(condition) {
+            if !machines.iter().filter(|it| it.name == NAME).all(condition) {
                 return false;
             }
         }
