@@ -117,6 +117,11 @@ points! {
     QuorumSplitByHistories = "no quorum runs because servers have met another history, so no progress is demanded",
     MemberHasOtherData = "a member has another ensemble's data or another history, so only the others must serve",
     StartOnlyHashes = "a server only hashes a large machine while another one starts",
+    SharedSessionReplaced = "`shared_client` writes in a new session after the last one has ended",
+    ItemRetried = "a client takes an item again after `retry_after`",
+    HungHostLosesSession = "a session expires while its host hangs and its server serves",
+    UploadDrained = "`drain_layer` keeps a stopping service available for an open request",
+    ShardSavedInStopOfAll = "all replicas stop together, and one saves a shard after another has drained",
 }
 
 impl CoveragePoint {
@@ -134,8 +139,13 @@ impl CoveragePoint {
                 | Self::QuorumSplitByHistories
                 // Only worlds of machines reach this.
                 | Self::StartOnlyHashes
-                // Only worlds of replicas reach this.
+                // Only worlds of replicas reach these.
                 | Self::CopyRunsBesideOriginal
+                | Self::SharedSessionReplaced
+                | Self::ItemRetried
+                | Self::HungHostLosesSession
+                | Self::UploadDrained
+                | Self::ShardSavedInStopOfAll
         )
     }
 

@@ -12,6 +12,8 @@ pub(crate) struct Conditions {
     pub(crate) name_lag: Duration,
     /// Whether the address of a process that has ended is silent. Otherwise it refuses connections.
     pub(crate) machines_vanish: bool,
+    /// Whether each process has a [second runtime](super::clients_runtime).
+    pub(crate) has_clients_runtime: bool,
 }
 
 /// Which IP address a process gets.
@@ -33,6 +35,7 @@ impl Default for Conditions {
             name_latency: Duration::ZERO,
             name_lag: Duration::ZERO,
             machines_vanish: false,
+            has_clients_runtime: false,
         }
     }
 }

@@ -1,6 +1,7 @@
 //! Hosts: processes that run ordinary tokio code, and start servers and clients as they do in production.
 
 mod checks;
+mod clients_runtime;
 mod conditions;
 mod exit;
 mod machine;
@@ -27,6 +28,7 @@ use quorate::peer::{Role, Status};
 use quorate::types::ClusterId;
 
 use self::checks::AllChecks;
+use self::clients_runtime::ClientsRuntime;
 use self::machine::{Disks, Machine};
 use self::network::HostNetwork;
 use self::runtime::{HostRuntime, is_unsupported};
@@ -119,6 +121,7 @@ pub struct Host {
     clock: SimClock,
     disks: Arc<Disks>,
     sigterm: Arc<Sigterm>,
+    pub(crate) clients_runtime: Arc<ClientsRuntime>,
     /// The address of the process while it runs.
     ip: Arc<Mutex<Option<IpAddr>>>,
 }
@@ -166,6 +169,7 @@ impl World {
             clock,
             disks: Arc::default(),
             sigterm: Arc::default(),
+            clients_runtime: Arc::new(ClientsRuntime::new(self.inner().executor().clone())),
             ip: Arc::default(),
         };
         self.add_host(host)
@@ -240,7 +244,8 @@ impl Host {
             watcher: HostWatcher::new(world, self.actor(), &self.name),
         };
         let (host, main, tick) = (self.clone(), Arc::clone(&self.main), hosts.network.conditions().tick);
-        let runtime = HostRuntime::new(world, self.actor(), Arc::new(machine), pump);
+        let runtime = HostRuntime::new(world, self.actor(), Arc::new(machine), pump)
+            .and_then(|runtime| runtime.with_clients(world, &self.clients_runtime));
         world.inner().executor().spawn(self.actor(), "host", async move {
             let ended = match runtime {
                 Ok(runtime) => runtime.run(async move { main(ip).await }, tick).await,

@@ -20,6 +20,7 @@ use tokio::time::Instant;
 use quorate::hooks::{Observers, Platform, observe_clients, substitute_platform};
 use quorate::types::Time;
 
+use super::clients_runtime::ClientsRuntime;
 use super::exit::ExitGuard;
 use crate::report::timeline::{EntryKind, Timeline};
 use crate::report::{IN_RUNTIME_ADVICE, panics};
@@ -72,6 +73,8 @@ pub(super) struct HostRuntime {
     has_started_thread: Arc<AtomicBool>,
     /// The same moment on both clocks.
     origin: (Time, Instant),
+    /// The second runtime of the process, if it has one.
+    clients: Option<(Box<Self>, Arc<ClientsRuntime>)>,
 }
 
 impl HostRuntime {
@@ -118,7 +121,18 @@ impl HostRuntime {
             idle,
             has_started_thread,
             origin,
+            clients: None,
         })
+    }
+
+    /// Adds the second runtime, if the world's processes have one.
+    pub(super) fn with_clients(self, world: &World, clients: &Arc<ClientsRuntime>) -> Result<Self, Failure> {
+        if !world.inner().hosts.network.conditions().has_clients_runtime {
+            return Ok(self);
+        }
+        let second = Self::new(world, self.actor, Arc::clone(&self.platform), Arc::clone(&self.pump))?;
+        clients.begin(second.runtime.handle().clone());
+        Ok(Self { clients: Some((Box::new(second), Arc::clone(clients))), ..self })
     }
 
     /// Runs until `main` has returned. While the runtime is idle, polls it once in each `tick`.
@@ -130,6 +144,16 @@ impl HostRuntime {
         let mut main = self.runtime.spawn(unless_spinning(main, self.executor.clone()));
         loop {
             self.run_until_idle()?;
+            if let Some((second, clients)) = &self.clients
+                && !clients.hangs()
+            {
+                second.run_until_idle()?;
+                clients.resume();
+                // A task that was woken from outside its runtime waits in this queue.
+                if self.runtime.metrics().global_queue_depth() > 0 {
+                    continue;
+                }
+            }
             if let Some(Ok(result)) = (&mut main).now_or_never() {
                 return result.ok_or_else(|| Failure::Stalled {
                     at: self.executor.now(),

@@ -4,16 +4,18 @@ use std::future::pending;
 use std::pin::pin;
 use std::sync::Arc;
 
-use futures::future::{join, join3, select};
+use futures::future::{join3, select};
 
 use quorate::Server;
 use quorate::client::{Client, ClientError};
 use quorate::recipes::{Lock, RecipeError, Shards};
 use quorate::types::Zxid;
 
+use super::handlers;
 use super::service::{SHARDS, Service};
 use super::setup::{millis, up_to};
 use crate::checks::Asked;
+use crate::deployment::Deployment as _;
 use crate::{CoveragePoint, Workload};
 
 /// The number of the lock among the resources.
@@ -37,7 +39,9 @@ pub(super) async fn work(service: &Service, index: usize, server: &Server) {
             service.world.sleep(millis(100)).await;
         }
     };
-    select(pin!(service.rest()), pin!(join(sessions, clients.work_at_random(server)))).await;
+    let all = join3(sessions, clients.work_at_random(server), handlers::work(service, index, server));
+    let Some(host) = service.host(index) else { return };
+    select(pin!(service.rest()), pin!(host.clients_runtime.run(Box::pin(all)))).await;
 }
 
 /// Checks that the server has all writes that were acknowledged so far.

@@ -98,7 +98,11 @@ pub(super) fn stop_time(service: &Service) -> Duration {
     let may_have_observers =
         state.replicas.len() > state.voters || state.last_mishap.is_some() || !service.setup.has_disks;
     drop(state);
-    let drain = if service.setup.is_whole { service.setup.drain_pause + seconds(2) } else { Duration::ZERO };
+    let drain = if service.setup.is_whole {
+        service.setup.drain_pause + service.setup.shard_grace() + seconds(2)
+    } else {
+        Duration::ZERO
+    };
     if may_have_observers && !service.is_undisturbed() { seconds(27) } else { seconds(5) + drain }
 }
 

@@ -8,7 +8,7 @@ use futures::future::join;
 use quorate::types::SeededRng;
 
 use super::service::Service;
-use super::setup::{below, millis, pick, seconds, up_to};
+use super::setup::{Extra, below, millis, pick, seconds, up_to};
 use crate::deployment::Deployment as _;
 use crate::deployment::faults::{crash_loop, hit};
 
@@ -30,6 +30,10 @@ async fn one_by_one(service: &Service) -> Infallible {
         if let Some(victim) = victim(service, &mut rng) {
             if service.setup.has_crash_loops && rng.chance(1, 3) {
                 crash_loop(service, &mut rng, victim).await;
+            } else if service.setup.extra == Some(Extra::Handlers) && rng.chance(1, 3) {
+                let duration = millis(rng.below(15_000));
+                service.hang(victim, duration);
+                world.sleep(duration).await;
             } else {
                 let duration = millis(rng.below(12_000) >> rng.below(4));
                 hit(service, &mut rng, victim, duration).await;

@@ -3,18 +3,22 @@
 //! The operator knows only whether a replica is ready, and can only start it and ask it to end. In a *calm* world nothing else
 //! happens, so each step must meet tight demands. In the others, random faults hit during the founding and the steps.
 //!
-//! In some worlds, each replica runs a *whole service* in a `ServiceHandle`, with shards, a job and requests.
+//! In some worlds, each replica runs a *whole service* in a `ServiceHandle`, with shards, a job and requests. Every fifth
+//! seed adds [more work and a further step](setup::Extra).
 
 mod clients;
 mod demands;
 mod faults;
 mod foundings;
+mod handlers;
 mod operator;
 mod program;
 mod replica;
 mod requests;
 mod service;
 mod setup;
+#[cfg(feature = "axum-no-provider")]
+mod uploads;
 
 use std::pin::pin;
 
@@ -35,7 +39,10 @@ impl Swarm {
     /// feature `tokio`. Without the feature `axum`, no server is in an HTTP port, so some seeds run differently.
     #[must_use]
     pub fn run_replicas(&self, seed: u64) -> SwarmReport {
-        let setup = WorldSetup::draw(&mut SeededRng::seed_from_u64(seed ^ 0x5265_706c_6963_6173));
+        let mut setup = WorldSetup::draw(&mut SeededRng::seed_from_u64(seed ^ 0x5265_706c_6963_6173));
+        if seed.is_multiple_of(5) {
+            setup.add_extra();
+        }
         let world = World::with(seed, WorldConfig { keep: self.keep, ..setup.config.clone() });
         world.inner().hosts.set_conditions(setup.conditions);
         let services: Vec<_> =

@@ -1,5 +1,6 @@
 //! The operator of a service: it starts the replicas, takes some random steps, and demands a healthy ensemble.
 
+mod extras;
 mod mishaps;
 
 use std::pin::pin;
@@ -12,7 +13,7 @@ use quorate::types::SeededRng;
 use super::program::add_replica;
 use super::replica::Order;
 use super::service::{DIR, Service, State};
-use super::setup::{below, millis, pick, seconds, up_to};
+use super::setup::{Extra, below, millis, pick, seconds, up_to};
 use super::{Excused, demands, faults};
 use crate::deployment::Deployment as _;
 use crate::deployment::faults::{crash, crash_loop};
@@ -51,7 +52,13 @@ impl<'a> Operator<'a> {
         if can_clone && (self.rng.chance(1, 6) || setup.ends_previous_session) {
             self.clone_a_replica().await?;
         }
+        if setup.extra == Some(Extra::Handlers) {
+            self.hang_a_host().await;
+        }
         demands::writes_are_kept(service).await;
+        if setup.extra == Some(Extra::Drains) {
+            return self.stop_together().await;
+        }
         if setup.replace_after.is_some() && self.rng.chance(1, 12) {
             service.lock().rest_clients();
             demands::votes_come_home(service).await;

@@ -14,14 +14,14 @@ use futures::future::{Either, join, ready, select};
 use futures::{FutureExt as _, StreamExt as _};
 
 use quorate::node::{Monitor, NodeConnector};
-use quorate::peer::{Input, Output, Role, Status};
+use quorate::peer::{Input, Output, PeerEvent, Role, Status};
 use quorate::transport::tcp::Security;
 use quorate::types::Now;
 use quorate::{Node, ReplicaError, Server, ServerBuilder, StartError, StopReason};
 
 use super::replica::{Order, Replica, ReplicaState};
 use super::service::{DIR, Service};
-use super::{clients, demands, foundings};
+use super::{clients, demands, foundings, handlers};
 use crate::CoveragePoint;
 use crate::deployment::tally::{self, Tally};
 
@@ -239,6 +239,9 @@ impl Monitor for Program {
             && connected.resumed
         {
             demands::lease_is_kept(&self.service, self.index, connected.session);
+        }
+        if let Output::Event(PeerEvent::SessionExpired { session }) = output {
+            handlers::handle_expiry(&self.service, *session);
         }
     }
 

@@ -1,8 +1,9 @@
 //! What the operator and the checks know about one replica.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures::channel::mpsc;
 
@@ -10,7 +11,7 @@ use quorate::node::NodeConnector;
 use quorate::peer::Ensemble;
 use quorate::recipes::Router;
 use quorate::service::ServiceHandle;
-use quorate::types::{ClusterId, Epoch, ServerId, Time};
+use quorate::types::{ClusterId, Epoch, ServerId, SessionId, Time};
 
 use crate::checks::Holding;
 use crate::deployment::Computer;
@@ -59,6 +60,19 @@ pub(super) struct Process {
     pub(super) has_found_writes: bool,
     /// What its clients hold, by the number of the resource.
     pub(super) holdings: BTreeMap<u32, Holding>,
+    /// The session and the start of its last successful write with `shared_client`.
+    pub(super) shared_write: Option<(SessionId, Time)>,
+    /// When its whole service was asked to end.
+    pub(super) signalled_at: Option<Time>,
+    /// Its work in a stop of all replicas.
+    pub(super) saving: Option<Saving>,
+}
+
+/// The shards that a process must save before it ends.
+pub(super) struct Saving {
+    /// How long it works before it writes.
+    pub(super) duration: Duration,
+    pub(super) unsaved: BTreeSet<u32>,
 }
 
 /// A bug of a release.

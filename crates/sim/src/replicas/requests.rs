@@ -10,7 +10,7 @@ use super::service::Service;
 use super::setup::{millis, seconds};
 
 /// A request that fails the world if it is dropped without a result, as when its process ends.
-struct Open {
+pub(super) struct Open {
     service: Service,
     index: usize,
     failure: Option<String>,
@@ -21,15 +21,16 @@ pub(super) async fn send(service: &Service, index: usize, handle: &ServiceHandle
     let (world, mut rng, mut until) = (&service.world, service.world.fork_rng(), None);
     loop {
         world.sleep(millis(1 + rng.below(500))).await;
-        if !service.lock().requests_must_succeed {
+        // If all replicas stop, the shards get no new owners.
+        let all_stop = service.with(index, |replica| replica.process.saving.is_some());
+        if all_stop || !service.lock().requests_must_succeed {
             continue;
         }
         if node.is_ready().await == Ok(true) {
             until = Some(world.now() + service.setup.drain_pause * 3 / 4);
         }
         if until.is_some_and(|until| world.now() <= until) {
-            let open =
-                Open { service: service.clone(), index, failure: Some("its process has ended".to_owned()) };
+            let open = Open::new(service, index);
             let answer = answer(handle.clone(), rng.next_u64(), millis(rng.below(800)));
             tokio::spawn(async move { open.end(answer.await) });
         }
@@ -57,7 +58,11 @@ fn answer(
 }
 
 impl Open {
-    fn end(mut self, result: Result<(), BoxError>) {
+    pub(super) fn new(service: &Service, index: usize) -> Self {
+        Self { service: service.clone(), index, failure: Some("its process has ended".to_owned()) }
+    }
+
+    pub(super) fn end(mut self, result: Result<(), BoxError>) {
         self.failure = result.err().map(|error| error.to_string());
     }
 }

@@ -1,5 +1,6 @@
 //! The state of a service, which its operator, its processes and the checks share.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::future::poll_fn;
 use std::ops::Deref;
 use std::sync::Arc;
@@ -9,12 +10,12 @@ use std::time::Duration;
 use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
 
 use quorate::peer::Ensemble;
-use quorate::types::{ClusterId, ServerId, Time, Zxid};
+use quorate::types::{ClusterId, ServerId, SessionId, Time, Zxid};
 
 use super::foundings::Foundings;
 use super::replica::{Replica, ReplicaState};
 use super::setup::Setup;
-use crate::checks::Holders;
+use crate::checks::{Holders, QueueItems};
 use crate::deployment::{Deployment, WriteLedger};
 use crate::host::Conditions;
 use crate::{Actor, Failure, Host, World};
@@ -41,6 +42,7 @@ pub(super) struct Parts {
     /// The largest zxid that a random client has seen.
     pub(super) seen: Arc<Mutex<Zxid>>,
     pub(super) ledger: WriteLedger,
+    pub(super) items: QueueItems,
     state: Mutex<State>,
 }
 
@@ -62,6 +64,10 @@ pub(super) struct State {
     pub(super) last_mishap: Option<Time>,
     /// Whether a planned change is in progress that must fail no request.
     pub(super) requests_must_succeed: bool,
+    /// The earliest time at which each item that was put back may be taken.
+    pub(super) items_due: BTreeMap<u64, Time>,
+    /// The sessions that a leader has found to be expired.
+    pub(super) expired: BTreeSet<SessionId>,
     /// The tasks that wait for a second ensemble, or for the clients to rest.
     pub(super) waiting: Vec<Waker>,
 }
@@ -78,6 +84,7 @@ impl Service {
             holders: holders.collect(),
             seen: Arc::default(),
             ledger: WriteLedger::new(world),
+            items: QueueItems::default(),
             state,
         }))
     }
@@ -114,10 +121,19 @@ impl Service {
         state.lost_while_founding += usize::from(state.foundings.serving().is_none());
     }
 
+    /// Lets the clients of a replica stand still, while its server continues.
+    pub(super) fn hang(&self, index: usize, duration: Duration) {
+        self.world.count_fault("hung_host");
+        self.note("hang", || format!("{index} for {duration:?}"));
+        self.before_pause(index);
+        self.on_host(index, |host| host.clients_runtime.hang_until(self.world.now() + duration));
+    }
+
     /// Ends all faults, and starts the desired replicas that do not run.
     pub(super) fn heal_all(&self) {
         for index in self.keys() {
             self.heal(index);
+            self.on_host(index, |host| host.clients_runtime.hang_until(Time::ZERO));
             self.revive(index);
         }
     }

@@ -61,6 +61,16 @@ pub(super) struct Setup {
     pub(super) is_web_service: bool,
     pub(super) ends_previous_session: bool,
     pub(super) has_crash_loops: bool,
+    pub(super) extra: Option<Extra>,
+}
+
+/// What only a share of the worlds has, because it makes them slower.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Extra {
+    /// The replicas use `shared_client` and a queue, and their hosts hang at times.
+    Handlers,
+    /// A whole service gets uploads through `drain_layer`. At the end, all replicas stop together and save their shards.
+    Drains,
 }
 
 impl WorldSetup {
@@ -88,6 +98,7 @@ impl WorldSetup {
             name_latency: millis(if rng.chance(1, 6) { pick(rng, [30, 400, 2_500]) } else { 0 }),
             name_lag: millis(if may_lag && rng.chance(1, 8) { pick(rng, [200, 2_000]) } else { 0 }),
             machines_vanish: rng.chance(1, 3),
+            has_clients_runtime: false,
         };
         let loss = pick(rng, [DiskLoss::Ordered, DiskLoss::Adversarial]);
         let config = WorldConfig {
@@ -114,6 +125,14 @@ impl WorldSetup {
             }
         }
         Self { config, conditions, services }
+    }
+
+    /// Gives the first service the extra that suits it.
+    pub(super) fn add_extra(&mut self) {
+        if let Some(setup) = self.services.first_mut() {
+            setup.extra = Some(if setup.is_whole { Extra::Drains } else { Extra::Handlers });
+            self.conditions.has_clients_runtime = !setup.is_whole;
+        }
     }
 }
 
@@ -148,12 +167,18 @@ impl Setup {
             is_web_service: false,
             ends_previous_session: false,
             has_crash_loops: false,
+            extra: None,
         }
     }
 
     /// Returns the number of replicas up to which the operator scales.
     pub(super) const fn max_replicas(&self) -> usize {
         if self.replicas == FLEET { FLEET + 3 } else { 9 }
+    }
+
+    /// Returns how long the work for a shard may continue once the shard moves.
+    pub(super) fn shard_grace(&self) -> Duration {
+        if self.extra == Some(Extra::Drains) { seconds(5) } else { Duration::ZERO }
     }
 
     pub(super) fn limits(&self) -> Limits {

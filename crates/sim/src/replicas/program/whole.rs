@@ -14,11 +14,12 @@ use quorate::service::{BoxError, ServiceError, ServiceHandle, SessionScope};
 use quorate::{StartError, StopReason};
 
 use super::super::clients::{self, Clients, LOCK};
-use super::super::replica::{Flaw, Order};
+use super::super::replica::{Flaw, Order, Replica};
 use super::super::requests;
 use super::super::service::SHARDS;
-use super::super::setup::{millis, seconds, up_to};
+use super::super::setup::{Extra, millis, seconds, up_to};
 use super::Program;
+use crate::CoveragePoint;
 use crate::checks::Asked;
 use crate::deployment::Deployment as _;
 
@@ -31,6 +32,7 @@ impl Program {
             while orders.next().await == Some(Order::FindWrites) {
                 tokio::spawn(self.clone().find_writes(handle.clone()));
             }
+            self.with(|replica| replica.process.signalled_at = Some(service.world.now()));
         };
         let beside = async {
             loop {
@@ -50,6 +52,12 @@ impl Program {
         } else {
             builder
         };
+        #[cfg(feature = "axum-no-provider")]
+        if service.setup.extra == Some(Extra::Drains)
+            && let Err(error) = super::super::uploads::start(service, index, &handle, ip)
+        {
+            return self.stopped(&error);
+        }
         let running = pin!(handle.run(builder, shutdown, |session| self.set_up(session)));
         let (Either::Left((ended, _)) | Either::Right((ended, _))) = select(running, pin!(beside)).await;
         match ended {
@@ -86,19 +94,41 @@ impl Program {
         let program = self.clone();
         let work = move |shard: Shard| {
             let (program, asked) = (program.clone(), asked.get(shard.number() as usize).copied());
-            async move {
-                program.hold(shard.number(), asked.ok_or("there is no such shard")?, shard.token()).await;
-                Ok(())
-            }
+            async move { program.own(shard, asked.ok_or("there is no such shard")?).await }
         };
-        let router = session
-            .serve_shards(Shards::new(session.client(), "/shards", SHARDS)?, self.name(), work)
-            .await?;
+        let shards =
+            Shards::new(session.client(), "/shards", SHARDS)?.grace(self.service.setup.shard_grace());
+        let router = session.serve_shards(shards, self.name(), work).await?;
         match self.with(|replica| replica.flaw) {
             Some(Flaw::SetUpHangs) => pending().await,
             Some(Flaw::SetUpPanics) => panic_quietly(),
             _ => Ok(router),
         }
+    }
+
+    /// Holds a shard until it moves. In a stop of all replicas, saves it then.
+    async fn own(&self, shard: Shard, asked: Asked) -> Result<(), BoxError> {
+        let (world, number) = (&self.service.world, shard.number());
+        let mut holding = pin!(self.hold(number, asked, shard.token()));
+        if self.service.setup.extra != Some(Extra::Drains) {
+            holding.await;
+            return Ok(());
+        }
+        select(&mut holding, pin!(shard.moving())).await;
+        let Some(duration) = self.with(|replica| Some(replica.process.saving.as_ref()?.duration)) else {
+            return Ok(());
+        };
+        world.sleep(duration).await;
+        let has_drained = |it: &Replica| {
+            it.is_desired && it.process.signalled_at.is_some() && it.process.handle.current().is_err()
+        };
+        let is_late = self.service.lock().replicas.iter().any(has_drained);
+        shard.write(|multi| multi.put(format!("/saved-{number}"), "")).await?;
+        self.with(|replica| replica.process.saving.as_mut().map(|saving| saving.unsaved.remove(&number)));
+        if is_late {
+            world.inner().coverage.sometimes(CoveragePoint::ShardSavedInStopOfAll);
+        }
+        Ok(())
     }
 
     async fn job(self, session: SessionScope, asked: Asked, term: Term) -> Result<(), BoxError> {
