@@ -31,13 +31,14 @@ const LASTING: Duration = Duration::from_secs(30);
 /// The longest time between two views that counts as an absence. While this process was paused, the others may have been present.
 const MAX_GAP: Duration = Duration::from_secs(1);
 
-/// The refusals of a write whose plan or session is merely outdated. The next attempt corrects that.
-const OUTDATED: [ErrorCode; 5] = [
+/// The refusals that pass by themselves: the plan or the session is outdated, or the leader is busy.
+const TRANSIENT: [ErrorCode; 6] = [
     ErrorCode::BadVersion,
     ErrorCode::NodeExists,
     ErrorCode::ReconfigInProgress,
     ErrorCode::NewConfigNoQuorum,
     ErrorCode::SessionExpired,
+    ErrorCode::Throttled,
 ];
 
 /// For how long a replica has missed each absent member while it led.
@@ -203,7 +204,7 @@ impl Leader {
     /// Logs a refusal once, although the write is repeated at each view.
     fn log_refusal(&mut self, core: &mut Core, error: ClientError) {
         if let Some(code) = error.code()
-            && !OUTDATED.contains(&code)
+            && !TRANSIENT.contains(&code)
             && self.refusal != Some(code)
         {
             self.refusal = Some(code);
