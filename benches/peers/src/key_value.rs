@@ -9,7 +9,7 @@ use quorate::peer::Request;
 use quorate::types::{Condition, Conditions, ExpectedVersion, RequestPath, Write};
 use serde::{Deserialize, Serialize};
 
-use crate::Consensus;
+use crate::Library;
 use crate::peer_trio::Trio;
 
 const KEYS: u64 = 1_000;
@@ -54,7 +54,7 @@ pub struct MachineTrio<const WHOLE: bool> {
     node: RequestPath,
 }
 
-impl<const WHOLE: bool> Consensus for MachineTrio<WHOLE> {
+impl<const WHOLE: bool> Library for MachineTrio<WHOLE> {
     fn start() -> Result<Self> {
         let trio = Trio::tuned(true, WHOLE, |config| {
             config.set_machines(Machines::new().with::<KeyValue>("map"));

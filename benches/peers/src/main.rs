@@ -47,7 +47,7 @@ const LIBRARIES: [(&str, Round); 8] = [
 ];
 
 /// Three servers of one library.
-trait Consensus: Sized {
+trait Library: Sized {
     /// Starts the servers, and elects a leader.
     fn start() -> Result<Self>;
 
@@ -55,7 +55,7 @@ trait Consensus: Sized {
     fn commit_batch(&mut self, batch: u64, payload: &Bytes) -> Result<()>;
 }
 
-impl Consensus for zab_trio::Trio {
+impl Library for zab_trio::Trio {
     fn start() -> Result<Self> {
         Ok(Self::new())
     }
@@ -69,7 +69,7 @@ impl Consensus for zab_trio::Trio {
 /// Three whole peers that set a node. `WHOLE` adds request ids, frames and log records.
 struct TreeTrio<const WHOLE: bool>(peer_trio::Trio);
 
-impl<const WHOLE: bool> Consensus for TreeTrio<WHOLE> {
+impl<const WHOLE: bool> Library for TreeTrio<WHOLE> {
     fn start() -> Result<Self> {
         Ok(Self(peer_trio::Trio::tuned(true, WHOLE, |_| {})))
     }
@@ -80,7 +80,7 @@ impl<const WHOLE: bool> Consensus for TreeTrio<WHOLE> {
     }
 }
 
-fn round<T: Consensus>(batch: u64) -> Result<f64> {
+fn round<T: Library>(batch: u64) -> Result<f64> {
     let processor_time = || Duration::try_from(clock_gettime(ClockId::ThreadCPUTime));
     let (mut trio, payload) = (T::start()?, Bytes::from(vec![7; 100]));
     (0..WARM_UP / batch).try_for_each(|_| trio.commit_batch(batch, &payload))?;
@@ -91,7 +91,7 @@ fn round<T: Consensus>(batch: u64) -> Result<f64> {
 
 /// Runs the measured commits of a round. A profiler can be limited to this function.
 #[inline(never)]
-fn measured(trio: &mut impl Consensus, batch: u64, payload: &Bytes) -> Result<()> {
+fn measured(trio: &mut impl Library, batch: u64, payload: &Bytes) -> Result<()> {
     (0..COMMITS / batch).try_for_each(|_| trio.commit_batch(batch, payload))
 }
 

@@ -7,7 +7,7 @@ use omnipaxos::storage::{Entry, NoSnapshot};
 use omnipaxos::{ClusterConfig, OmniPaxos, OmniPaxosConfig, ServerConfig};
 use omnipaxos_storage::memory_storage::MemoryStorage;
 
-use crate::Consensus;
+use crate::Library;
 
 #[derive(Clone, Debug)]
 struct Payload {
@@ -43,7 +43,7 @@ impl OmniPaxosTrio {
     }
 }
 
-impl Consensus for OmniPaxosTrio {
+impl Library for OmniPaxosTrio {
     fn start() -> Result<Self> {
         let mut trio = Self::default();
         for pid in 1..=3 {

@@ -22,7 +22,7 @@ use openraft::{
 use parking_lot::Mutex;
 use tokio::runtime::{Builder, Runtime};
 
-use crate::Consensus;
+use crate::Library;
 use crate::key_value::{KeyValue, Put};
 
 openraft::declare_raft_types!(Types: D = Put, R = bool);
@@ -38,7 +38,7 @@ pub struct OpenRaftTrio {
     sent: u64,
 }
 
-impl Consensus for OpenRaftTrio {
+impl Library for OpenRaftTrio {
     fn start() -> Result<Self> {
         // As with the other libraries, no time passes: there are no heartbeats and no timeouts.
         let config = Config {

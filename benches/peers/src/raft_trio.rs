@@ -6,7 +6,7 @@ use raft::eraftpb::Message;
 use raft::storage::MemStorage;
 use raft::{Config, RawNode};
 
-use crate::Consensus;
+use crate::Library;
 
 #[derive(Default)]
 pub struct RaftTrio {
@@ -44,7 +44,7 @@ impl RaftTrio {
     }
 }
 
-impl Consensus for RaftTrio {
+impl Library for RaftTrio {
     fn start() -> Result<Self> {
         let (mut trio, logger) = (Self::default(), slog::Logger::root(slog::Discard, slog::o!()));
         for id in 1..=3 {
