@@ -18,7 +18,7 @@ const CLIENT: ClientId = ClientId::new(1);
 
 /// Three peers and one client.
 pub struct Trio {
-    peers: Vec<Peer>,
+    pub peers: Vec<Peer>,
     /// The network and the disk of each peer. Without them, messages and batches stay values, and writes have no request ids.
     io: Vec<Io>,
     now: Now,

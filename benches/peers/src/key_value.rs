@@ -1,9 +1,10 @@
 //! A map of keys to values, as the state machine of quorate and of openraft.
 
 use std::collections::HashMap;
+use std::fmt;
 
 use anyhow::{Result, ensure};
-use bytes::Bytes;
+use bytes::{Buf as _, Bytes};
 use quorate::machine::{Context, Machine, Machines};
 use quorate::peer::Request;
 use quorate::types::{Condition, Conditions, ExpectedVersion, RequestPath, Write};
@@ -23,6 +24,27 @@ pub struct Put(u64, Bytes);
 impl Put {
     pub fn new(number: u64, value: &Bytes) -> Self {
         Self(number % KEYS, value.clone())
+    }
+
+    /// Returns `count` writes that begin with the number `first`.
+    pub fn series(first: u64, count: u64, value: Bytes) -> impl DoubleEndedIterator<Item = Self> {
+        (first..first + count).map(move |number| Self::new(number, &value))
+    }
+
+    /// Returns the key followed by the value, as an entry for `Consensus`.
+    pub fn encode(&self) -> Bytes {
+        [&self.0.to_be_bytes()[..], &self.1].concat().into()
+    }
+
+    pub fn decode(mut entry: Bytes) -> Result<Self> {
+        Ok(Self(entry.try_get_u64()?, entry))
+    }
+}
+
+/// openraft requires this for its tracing.
+impl fmt::Display for Put {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "put {}", self.0)
     }
 }
 
@@ -45,6 +67,28 @@ impl Machine for KeyValue {
 
     fn query(&self, key: u64) -> Option<Bytes> {
         self.0.get(&key).cloned()
+    }
+}
+
+/// The map, with the number of its writes.
+#[derive(Clone, Default)]
+pub struct CountingMap {
+    map: KeyValue,
+    pub writes: u64,
+}
+
+impl CountingMap {
+    /// Returns whether the key is new.
+    pub fn put(&mut self, put: Put) -> bool {
+        self.writes += 1;
+        self.map.put(put)
+    }
+
+    /// Checks that exactly `writes` writes were applied, and that each key has `value`.
+    pub fn verify(&self, writes: u64, value: &Bytes) -> Result<()> {
+        ensure!(self.writes == writes, "a server applied {} of {writes} writes", self.writes);
+        ensure!((0..KEYS).all(|key| self.map.0.get(&key) == Some(value)), "a key lacks its value");
+        Ok(())
     }
 }
 
@@ -73,6 +117,14 @@ impl<const WHOLE: bool> Library for MachineTrio<WHOLE> {
         }
         self.trio.run();
         ensure!(self.trio.answered == before + batch, "a command was not answered");
+        Ok(())
+    }
+
+    fn verify(&self, writes: u64, _: &Bytes) -> Result<()> {
+        for peer in &self.trio.peers {
+            let applied: u64 = peer.machines().iter().map(|machine| machine.commands).sum();
+            ensure!(applied == writes, "a server applied {applied} of {writes} commands");
+        }
         Ok(())
     }
 }

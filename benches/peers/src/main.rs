@@ -3,6 +3,7 @@
 #[path = "../../trio/alone.rs"]
 #[allow(dead_code, reason = "this bench uses only part of the shared module")]
 mod alone;
+mod consensus_trio;
 mod key_value;
 mod omnipaxos_trio;
 mod openraft_trio;
@@ -35,10 +36,13 @@ const COMMITS: u64 = 16_384;
 type Round = fn(u64) -> Result<f64>;
 
 /// The first library is the base of the ratios.
-const LIBRARIES: [(&str, Round); 8] = [
+const LIBRARIES: [(&str, Round); 11] = [
     ("omnipaxos 0.2.4", round::<omnipaxos_trio::OmniPaxosTrio>),
     ("raft 0.7.0", round::<raft_trio::RaftTrio>),
-    ("openraft 0.9.25, a key-value machine", round::<openraft_trio::OpenRaftTrio>),
+    ("openraft 0.10.2, tasks", round::<openraft_trio::OpenRaftTrio<true>>),
+    ("openraft 0.10.2, batches", round::<openraft_trio::OpenRaftTrio<false>>),
+    ("quorate, `Consensus`, tasks", round::<consensus_trio::TaskTrio>),
+    ("quorate, `Consensus`, batches", round::<consensus_trio::ConsensusTrio>),
     ("quorate, ZAB alone", round::<zab_trio::Trio>),
     ("quorate, whole `Peer`", round::<TreeTrio<false>>),
     ("quorate, a key-value machine", round::<key_value::MachineTrio<false>>),
@@ -53,6 +57,16 @@ trait Library: Sized {
 
     /// Proposes `payload` `batch` times at the leader, and runs until the whole batch is committed.
     fn commit_batch(&mut self, batch: u64, payload: &Bytes) -> Result<()>;
+
+    /// Commits `payload` `writes` times, with at most `in_flight` at once. `writes` is a multiple of `in_flight`.
+    fn commit_all(&mut self, writes: u64, in_flight: u64, payload: &Bytes) -> Result<()> {
+        (0..writes / in_flight).try_for_each(|_| self.commit_batch(in_flight, payload))
+    }
+
+    /// Checks that each server has applied all writes to its map. Without a map, the checks of `commit_batch` suffice.
+    fn verify(&self, _writes: u64, _payload: &Bytes) -> Result<()> {
+        Ok(())
+    }
 }
 
 impl Library for zab_trio::Trio {
@@ -83,16 +97,18 @@ impl<const WHOLE: bool> Library for TreeTrio<WHOLE> {
 fn round<T: Library>(batch: u64) -> Result<f64> {
     let processor_time = || Duration::try_from(clock_gettime(ClockId::ThreadCPUTime));
     let (mut trio, payload) = (T::start()?, Bytes::from(vec![7; 100]));
-    (0..WARM_UP / batch).try_for_each(|_| trio.commit_batch(batch, &payload))?;
+    trio.commit_all(WARM_UP, batch, &payload)?;
     let started = processor_time()?;
     measured(&mut trio, batch, &payload)?;
-    Ok(COMMITS as f64 / (processor_time()? - started).as_secs_f64())
+    let elapsed = processor_time()? - started;
+    trio.verify(WARM_UP + COMMITS, &payload)?;
+    Ok(COMMITS as f64 / elapsed.as_secs_f64())
 }
 
 /// Runs the measured commits of a round. A profiler can be limited to this function.
 #[inline(never)]
 fn measured(trio: &mut impl Library, batch: u64, payload: &Bytes) -> Result<()> {
-    (0..COMMITS / batch).try_for_each(|_| trio.commit_batch(batch, payload))
+    trio.commit_all(COMMITS, batch, payload)
 }
 
 fn main() -> Result<()> {
