@@ -15,6 +15,11 @@ fn random_worlds_of_replicas_pass_under_the_oracle_and_replay() {
 }
 
 #[test]
+fn voter_does_not_wait_for_a_stopped_observer_whose_address_a_neighbour_has_taken() {
+    assert_eq!(Swarm::default().run_replicas(55).failure, None);
+}
+
+#[test]
 fn server_on_a_host_that_forgets_a_committed_write_is_found() {
     let world = World::with(1, WorldConfig::without_servers());
     let ran = world.run(async {

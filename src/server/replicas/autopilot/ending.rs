@@ -180,16 +180,21 @@ impl Ending {
 
     /// Returns whether an observer was heard lately that would get this replica's vote. It may be too busy to answer now.
     fn has_taker(&self, core: &Core, own: &Membership, view: &View) -> bool {
+        let takes = |member: &Membership| member.stays() || member.lasts() && !own.has_failed;
         let mut takers = self.takers.clone();
-        // One that has left may have announced that only to an earlier leader.
-        let may_exist = |(contact, member): &(&Contact, &Membership)| {
-            view.members.contains_key(&member.server) || contact.heard_at >= self.began || !member.stays()
-        };
-        for (_, member) in core.members(own.cluster).filter(may_exist) {
-            if member.stays() || member.lasts() && !own.has_failed {
-                takers.insert(member.server);
-            } else {
+        // An announcement still holds when another process has taken the address of its sender.
+        for member in core.contacts.all().filter_map(|contact| contact.report.member_of(own.cluster)) {
+            if !takes(member) {
                 takers.remove(&member.server);
+            }
+        }
+        for (contact, member) in core.members(own.cluster) {
+            // One that has left may have announced that only to an earlier leader.
+            let may_exist = view.members.contains_key(&member.server)
+                || contact.heard_at >= self.began
+                || !member.stays();
+            if may_exist && takes(member) {
+                takers.insert(member.server);
             }
         }
         core.settings.replace_after.is_some()
