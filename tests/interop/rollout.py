@@ -25,13 +25,16 @@ from pathlib import Path
 from behind_haproxy import DEFAULTS, PATIENCE, free_addresses, status, until
 
 RATE = 120
+# An election makes all replicas unready at once. So the load balancer drops a replica only after two seconds.
 BALANCER = """listen app
   bind {front}
   retries 0
   option httpchk GET /quorate/health/ready
   timeout check 2s
-  default-server check inter 250 rise 1 fall 2
+  default-server check inter 250 rise 1 fall 8
 """
+# Longer than the load balancer needs to notice a stop.
+DRAIN_SECONDS = 3
 
 
 def put(front, name):
@@ -64,7 +67,7 @@ def main():
         log = stack.enter_context((folder / "log").open("a"))
 
         def run(*command, output):
-            environment = os.environ | {"DRAIN_SECONDS": "2", "NO_COLOR": "1", "RUST_LOG": "info"}
+            environment = os.environ | {"DRAIN_SECONDS": str(DRAIN_SECONDS), "NO_COLOR": "1", "RUST_LOG": "info"}
             process = stack.enter_context(subprocess.Popen(command, cwd=folder, stdout=output, stderr=output, env=environment))
             stack.callback(process.kill)
             return process
