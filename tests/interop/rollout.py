@@ -68,8 +68,9 @@ def main():
 
         def run(*command, output):
             environment = os.environ | {"DRAIN_SECONDS": str(DRAIN_SECONDS), "NO_COLOR": "1", "RUST_LOG": "info"}
-            process = stack.enter_context(subprocess.Popen(command, cwd=folder, stdout=output, stderr=output, env=environment))
-            stack.callback(process.kill)
+            # Linux shares the CPUs among sessions, so each process gets a share of its own.
+            process = subprocess.Popen(command, cwd=folder, stdout=output, stderr=output, env=environment, start_new_session=True)
+            stack.callback(stack.enter_context(process).kill)
             return process
 
         def start(*some):
