@@ -130,7 +130,7 @@ impl QuorateServer {
     pub async fn create_nodes(&self) -> Result<()> {
         let (client, _) = &self.clients[0];
         let create = async |path: &String| client.create(path.as_str(), [b'v'; VALUE_LEN]).await;
-        try_join_all(self.paths.iter().map(|path| create(path))).await?;
+        try_join_all(self.paths.iter().map(create)).await?;
         Ok(())
     }
 }
