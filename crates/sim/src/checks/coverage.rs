@@ -114,7 +114,7 @@ points! {
     StopsServing = "a server stops serving its clients",
     HalfOfDisksLost = "exactly half of the voters have lost their data, so no progress is demanded",
     CopiesDiffer = "servers were restored from different backups, and none has a quorum, so no progress is demanded",
-    QuorumSplitByHistories = "no quorum runs because servers have met another history, so no progress is demanded",
+    QuorumSplitByHistories = "no quorum forms because servers have met another history, so no progress is demanded",
     MemberHasOtherData = "a member has another ensemble's data or another history, so only the others must serve",
     StartOnlyHashes = "a server only hashes a large machine while another one starts",
     SharedSessionReplaced = "`shared_client` writes in a new session after the last one has ended",

@@ -123,6 +123,13 @@ const fn copy_of(id: EnsembleId) -> EnsembleId {
     EnsembleId::new(id.number() >> 32 << 32)
 }
 
+/// Returns whether the log of `leader` lacks an entry that `other` has committed. Entries in snapshots are not compared.
+fn lacks_commits_of(leader: &ServerView, other: &ServerView) -> bool {
+    let committed = other.status.as_ref().map_or(Zxid::ZERO, |status| status.committed);
+    let mut entries = other.durable.between(leader.durable.start, committed);
+    entries.any(|(zxid, payload)| leader.durable.entries.get(&zxid) != Some(payload))
+}
+
 /// The disks of some servers.
 struct Disks<'a>(BTreeMap<ServerId, (Data, &'a ServerView)>);
 
@@ -146,7 +153,10 @@ impl<'a> Disks<'a> {
             };
             let stored = (data != Data::Empty).then(|| Quorum::of(&newest.durable.membership));
             let quorum = stored.as_ref().unwrap_or(configured);
-            if quorum.is_reached(|server| self.counts_for(server, data)) {
+            let has_quorum = quorum.is_reached(|server| self.counts_for(server, data));
+            if has_quorum && self.may_have_forked(data) && !self.has_quorum_for_one_history(quorum, data) {
+                reason = CoveragePoint::QuorumSplitByHistories;
+            } else if has_quorum {
                 let members =
                     newest.status.as_ref().filter(|status| status.serving).map(|status| &status.members);
                 let must_serve = |server: &ServerId| {
@@ -161,6 +171,22 @@ impl<'a> Disks<'a> {
             }
         }
         if cores.is_empty() { Err(reason) } else { Ok(cores) }
+    }
+
+    /// Returns whether a disk of this ensemble was ever damaged or replaced. Otherwise a second history is a bug of the servers.
+    fn may_have_forked(&self, data: Data) -> bool {
+        let Data::Ensemble(id) = data else { return false };
+        self.0.values().any(|(_, view)| view.epoch_at_damage.contains_key(&id))
+    }
+
+    /// Returns whether some server with `data` could lead a quorum, and no server of that quorum would lose a committed entry.
+    fn has_quorum_for_one_history(&self, quorum: &Quorum, data: Data) -> bool {
+        self.0.values().filter(|(own, _)| *own == data).any(|(_, leader)| {
+            quorum.is_reached(|server| {
+                self.counts_for(server, data)
+                    && self.0.get(&server).is_some_and(|(_, view)| !lacks_commits_of(leader, view))
+            })
+        })
     }
 
     /// Returns whether a server counts towards a quorum of the servers that have `data`.

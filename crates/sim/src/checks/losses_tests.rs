@@ -77,3 +77,28 @@ fn data_that_only_an_observer_has_is_recovered() {
     assert_eq!(report.failure, None);
     assert!(report.counters.coverage.contains(&(CoveragePoint::RestoredEnsembleWrites, 1)));
 }
+
+/// Sets all voters back to older images, from which they write a second history. The last one then gets its newer disk back.
+fn two_histories(voters: u64) -> Vec<(u64, Fault)> {
+    let all = |at, fault: fn(ServerId) -> Fault| (1..=voters).map(move |number| (at, fault(server(number))));
+    let last = server(voters);
+    all(500, Fault::CopyDirectory)
+        // Both histories reach the second epoch, so neither disk looks outdated.
+        .chain(all(1_000, Fault::Bounce))
+        .chain([(2_000, Fault::Unmount(last))])
+        .chain(all(2_000, Fault::RestoreDirectory))
+        .chain(all(2_000, Fault::Restart))
+        .chain([(3_000, Fault::Mount(last)), (3_000, Fault::Restart(last))])
+        .collect()
+}
+
+#[test]
+fn two_histories_are_excused_only_while_neither_has_a_quorum() {
+    let split = [CoveragePoint::ProgressNotDemanded, CoveragePoint::QuorumSplitByHistories];
+    assert_eq!(excuses(2, &two_histories(2)), split);
+    assert_eq!(excuses(3, &two_histories(3)), [CoveragePoint::MemberHasOtherData]);
+    for (chosen, other) in [(1, 2), (2, 1)] {
+        let choice = [Fault::Recover(server(chosen), 0), Fault::WipeDisk(server(other))];
+        assert_eq!(excuses(2, &[two_histories(2), choice.map(|fault| (3_900, fault)).to_vec()].concat()), []);
+    }
+}
