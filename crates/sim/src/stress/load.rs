@@ -128,7 +128,11 @@ impl Trial<'_> {
     pub(super) async fn long_backlog(&mut self) -> Outcome {
         let client = self.client_of(self.leader.id());
         // A write visits all ancestors of its node, so even a small write to a deep node is expensive.
-        let path = client.create("/d".repeat(250), "").with_parents().await?.path;
+        let path = "/d".repeat(250);
+        // One transaction with all ancestors would keep these slow servers busy for longer than the sync timeout.
+        for depth in (10..=250).step_by(10) {
+            client.create("/d".repeat(depth), "").with_parents().await?;
+        }
         self.learner.crash();
         for _ in 0..self.between(90, 110) {
             (0..10).fold(client.multi(), |multi, _| multi.set(&path, "", ExpectedVersion::Any)).await?;
