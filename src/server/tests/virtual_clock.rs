@@ -82,9 +82,9 @@ async fn start_replicas(dir: &Dir, seed: u8) -> Vec<Server> {
 
 #[test]
 fn seed_repeats_a_bootstrap_and_a_failover_of_replicas_with_files() {
-    let history = async |seed| {
-        let (dir, began) = (Dir::new("virtual-replicas"), Instant::now());
-        let mut servers = start_replicas(&dir, seed).await;
+    let history = async |dir: &Dir, seed| {
+        let began = Instant::now();
+        let mut servers = start_replicas(dir, seed).await;
         let leader = servers[0].node().until(|status| status.serving).await.unwrap().leader;
         let served = began.elapsed();
         servers[0].client().unwrap().machine::<Sum>("sum").send(1).await.unwrap();
@@ -93,7 +93,12 @@ fn seed_repeats_a_bootstrap_and_a_failover_of_replicas_with_files() {
         assert_eq!(client.machine::<Sum>("sum").send(1).await, Ok(2));
         (servers[0].node().cluster(), client.session(), served, began.elapsed())
     };
-    let run = |seed| paused_runtime().block_on(async { timeout(MINUTE, history(seed)).await.unwrap() });
+    let run = |seed| {
+        // The files stay open until the runtime is dropped, so the directory must outlive it.
+        let dir = Dir::new("virtual-replicas");
+        let runtime = paused_runtime();
+        runtime.block_on(async { timeout(MINUTE, history(&dir, seed)).await.unwrap() })
+    };
     let first = run(10);
     assert_eq!(run(10), first);
     assert_ne!(run(20), first);
