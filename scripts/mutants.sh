@@ -12,7 +12,7 @@
 #
 #   Touches: …       the invariants that depend on the rule
 #   seed: 58         a seed that finds the mutant; the soak runs it first, and then the seeds from 1
-#   found by: …      the check that fails with that seed
+#   found by: …      the check that fails
 #   mode: liveness   runs in that mode of the soak
 #   stress: KIND     runs in stress mode, without the seeds that draw another kind
 #   directed: TEST   runs this test of crates/sim/src/world/directed_tests.rs instead of the soak
@@ -165,6 +165,12 @@ hunt() {
                 break
             fi
             ;;
+        'none of these seeds draws '*)
+            # Each new kind of stress changes which kind a seed draws.
+            wait "$pid" || true
+            took=0
+            return
+            ;;
         *' panicked at '*)
             tried="after $tried"
             found="a panic: ${line##*panicked at }"
@@ -176,10 +182,13 @@ hunt() {
     local status=0
     wait "$pid" 2>/dev/null || status=$?
     took=$(awk "BEGIN { printf \"%.1f\", $EPOCHREALTIME - $began }")
-    if [[ -z $found ]] && ((status != 0)); then
-        found="the program exited with status $status"
-        ((status == 124)) && found="a seed that never ends"
-    fi
+    [[ -z $found ]] || return 0
+    case $status in
+    0) ;;
+    2) echo "the soak refuses the flags $1" >&2; exit 2 ;;
+    124) found="a seed that never ends" ;;
+    *) found="the program exited with status $status" ;;
+    esac
 }
 
 row() { printf '| %-32s | %5s | %7s | %s |\n' "$1" "$2" "$3" "$(tr '|' '/' <<<"$4" | cut -c 1-150)"; }
