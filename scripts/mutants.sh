@@ -204,6 +204,7 @@ unbroken() {
             echo "the unchanged sources fail with $flags, seed $tried: $found" >&2
             exit 1
         fi
+        [[ $tried != 0 ]] || { echo "no world has run with $flags; raise QUORATE_BASELINE_SEEDS" >&2; exit 2; }
         row "(none, ${flags#* })" "$tried" "$took" "passes"
     done < <({ echo '--mode safety'; for name in "${all[@]}"; do flags_of "$name"; done; } | sort -u)
     for name in "${all[@]}"; do
