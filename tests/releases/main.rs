@@ -6,6 +6,7 @@ mod crashed;
 mod directories;
 mod fixed_lists;
 mod listing;
+mod lone;
 mod moved;
 mod place;
 mod replicas;
@@ -25,8 +26,9 @@ use quorate::client::{Client, ClientOptions};
 use quorate::node::{Node, NodeError, SystemClock};
 use quorate::peer::{Ensemble, PeerConfig};
 use quorate::storage::fs::OsFileSystem;
-use quorate::storage::{FileStorage, FileStorageOptions, IfEmpty};
+use quorate::storage::{FileStorage, FileStorageOptions, IfEmpty, Storage as _};
 use quorate::transport::Hub;
+use quorate::types::{LogOp, WriteBatch};
 use quorate::{ClusterId, ErrorCode, ServerId, Zxid};
 
 use listing::{assert_nodes, copy_files, releases};
@@ -204,6 +206,27 @@ fn ensemble_starts_with_a_server_of_an_earlier_epoch() {
 #[test]
 fn ensemble_drops_the_tail_of_a_leader_that_returns_late() {
     start_ensemble([FOLLOWER, STALE], LEADER, &[]);
+}
+
+/// Until 0.1.6, a power cut in a batch could leave such a commit point.
+#[test]
+fn server_whose_commit_point_lies_beyond_its_log_still_votes() {
+    for release in releases(ROOT) {
+        let (fixture, mut servers) = (release.join("ensemble"), Servers::new("beyond", 3));
+        for (id, name) in [FOLLOWER, LEADER] {
+            copy_files(&fixture.join(name), &servers.dir.join(id.to_string()));
+        }
+        block_on(async {
+            let storage = FileStorage::open_on(servers.files("1"), options(1)).unwrap();
+            let tip = storage.recover().await.unwrap().tip();
+            let ops = vec![LogOp::Committed(tip.next().unwrap())];
+            storage.write(WriteBatch { ops }).await.unwrap();
+            storage.close().await;
+        });
+        let [follower, _leader] = [FOLLOWER, LEADER].map(|(id, _)| servers.start(id));
+        block_on(assert_nodes(&servers.client(&follower), &fixture));
+        servers.stop();
+    }
 }
 
 #[test]
