@@ -1,4 +1,7 @@
 //! Requests to the leader, and its replies. If this server is the leader, it handles its own requests directly.
+//!
+//! Its replies to itself are queued like those of a remote leader, and are never handled during a request. Handling a reply can
+//! release the client's next write, which would then overtake a request that the caller has not finished.
 
 use crate::types::{ClientId, ErrorCode, Now, Origin, ServerId, pop_front_if};
 use crate::zab::Confirmation;
@@ -227,7 +230,7 @@ impl Peer {
         }
     }
 
-    /// Sends the leader's queued replies, if this server leads.
+    /// Sends the leader's queued replies, if this server leads. Those for this server wait for `handle_leader_replies`.
     pub(super) fn send_replies(&mut self) {
         let Some(leader) = &mut self.leader else { return };
         for (server, reply) in leader.take_replies() {
@@ -238,7 +241,6 @@ impl Peer {
     fn reply_to_server(&mut self, to: ServerId, reply: DeferredReply) {
         if to == self.core.config.server {
             self.leader_replies.push_back(reply);
-            self.handle_leader_replies();
         } else if let Ok(payload) = self.core.message_encoder.encode(&reply) {
             self.core.protocol.reply(to, payload);
         }
@@ -249,14 +251,19 @@ impl Peer {
         self.clients.answer_heartbeats(&mut self.core, ack);
     }
 
-    /// Handles the replies of the leader in order. Stops at the first reply whose zxid is not applied yet.
-    pub(super) fn handle_leader_replies(&mut self) {
+    /// Handles the replies of the leader in order. Stops at the first reply whose zxid is not applied yet. Returns whether it
+    /// handled any.
+    #[inline]
+    pub(super) fn handle_leader_replies(&mut self) -> bool {
+        let mut any = false;
         while !self.clients.has_pending_events()
             && let Some(DeferredReply { reply, .. }) =
                 pop_front_if(&mut self.leader_replies, |reply| reply.after <= self.core.state.applied)
         {
             self.handle_leader_reply(reply);
+            any = true;
         }
+        any
     }
 
     fn handle_leader_reply(&mut self, reply: LeaderReply) {

@@ -74,6 +74,7 @@ impl Peer {
                 idle &= !self.member_changes.advance(leader, &mut self.core);
                 self.send_replies();
             }
+            idle &= !self.handle_leader_replies();
             while self.core.protocol.advance_election(self.core.now, &mut self.notices.0) {
                 idle = false;
                 self.handle_notices();
@@ -83,6 +84,8 @@ impl Peer {
             {
                 idle = false;
                 self.handle_zab_output(output);
+                // A reply can refer to the current state, so it must not wait behind the next delivery.
+                self.handle_leader_replies();
             }
             idle &= !self.send_answers(false);
             // Held transactions are applied last, because the other servers do not wait for them.
@@ -196,10 +199,7 @@ impl Peer {
                 }
             },
             ZabOutput::Replied { payload } => match codec::decode(&payload) {
-                Ok(reply) => {
-                    self.leader_replies.push_back(reply);
-                    self.handle_leader_replies();
-                }
+                Ok(reply) => self.leader_replies.push_back(reply),
                 Err(error) => {
                     if let Some(leader) = self.core.protocol.zab().leader() {
                         let what = format!("a reply that cannot be decoded: {error}");

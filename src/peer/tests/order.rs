@@ -235,3 +235,31 @@ fn read_does_not_see_later_writes_of_its_client() {
         }
     }
 }
+
+/// The leader's slow disk makes both read indexes take effect in one step. The first write of a resumed session also makes the
+/// leader close the previous connection.
+#[test]
+fn writes_behind_syncs_keep_their_order_after_a_reconnect() {
+    for (server, barrier) in (1..=3).map(sid).flat_map(|server| {
+        [Request::Sync, get("/", ReadLevel::Linearizable)].map(|barrier| (server, barrier))
+    }) {
+        let mut cluster = Cluster::running(3);
+        let (previous, other) = (cluster.connect(server), cluster.connect(server));
+        cluster.create(other, "/x", CreateMode::PERSISTENT);
+        let client = cluster.begin_connect(server, Some(cluster.session(previous)));
+        cluster.run_until("the session is resumed", |c| c.clients[&client].connected.is_some());
+
+        cluster.hang_disk(server);
+        cluster.send(other, write(set("/", "")));
+        cluster.run_for(Duration::from_millis(10));
+        for value in ["first", "second"] {
+            cluster.send(client, barrier.clone());
+            cluster.send(client, write(set("/x", value)));
+            cluster.run_for(Duration::from_millis(10));
+        }
+        cluster.release_disk(server);
+
+        let found = cluster.ask(client, get("/x", ReadLevel::Session));
+        assert_eq!(data(&found), b"second", "at {server}, behind {barrier:?}");
+    }
+}
