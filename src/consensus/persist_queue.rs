@@ -35,8 +35,7 @@ impl PersistQueue {
             match (ops.as_mut_slice(), op) {
                 ([.., LogOp::Append(entries)], LogOp::Append(more)) => entries.extend(more),
                 // Merge the new `Committed` into the one before the `Append`. The `Append` then stays last, so later
-                // entries can join it. This is valid because a `Committed` also applies to entries that follow it in
-                // the batch, once they are durable.
+                // entries can join it. This is valid because a `Committed` names only entries of earlier batches.
                 ([.., LogOp::Committed(zxid), LogOp::Append(_)], LogOp::Committed(later)) => {
                     *zxid = later.max(*zxid);
                 }

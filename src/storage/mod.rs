@@ -55,8 +55,8 @@ use crate::types::{LogEntry, Recovered, SnapshotChunk, VersionRange, WriteBatch,
 ///    restart removes it. [`LogOp::TruncateAfter`](crate::types::LogOp::TruncateAfter) removes every snapshot after
 ///    its zxid, and [`LogOp::ResetTo`](crate::types::LogOp::ResetTo) removes all snapshots except its target. These rules also
 ///    apply to an unfinished snapshot: once it is removed, its next chunk is refused.
-/// 6. `recover` reports the zxid of the last [`Committed`](crate::types::LogOp::Committed) step. If a power cut lost the
-///    entry with that zxid, `recover` reports the last surviving entry before it. If the reported snapshot is newer,
+/// 6. `recover` reports the zxid of the last [`Committed`](crate::types::LogOp::Committed) step. If the log does not have the
+///    entry with that zxid, `recover` reports the last entry before it. If the reported snapshot is newer,
 ///    `recover` reports the snapshot's zxid instead. A truncation or a reset to a zxid before the last committed one is
 ///    refused. After a [`Conflict`](crate::types::LogOp::Conflict) step, `recover` fails with
 ///    [`StorageError::Conflict`], until a person has chosen between the histories.

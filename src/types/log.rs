@@ -39,8 +39,9 @@ pub enum LogOp {
     /// Append entries. The first one [`follows`](Zxid::follows) the last entry of the log, and each further entry
     /// follows its predecessor.
     Append(Vec<LogEntry>),
-    /// Record that all entries up to this one are committed and must never be removed. If the same batch appends
-    /// entries, the storage can save this zxid with them, and needs no separate disk write.
+    /// Record that all entries up to this one are committed and must never be removed. A server names only an entry
+    /// that an earlier batch has made durable. If the same batch appends entries, the storage can save this zxid with them, and
+    /// needs no separate disk write.
     Committed(Zxid),
     /// Remove every entry after this zxid. The zxid must belong to a log entry or to the newest snapshot.
     TruncateAfter(Zxid),

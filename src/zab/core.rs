@@ -113,8 +113,11 @@ impl Core {
     }
 
     /// Requests a durable write of the commit point, unless it was written already.
+    ///
+    /// The stored commit point names only an entry that is already durable. A power cut can tear a batch, and a commit point
+    /// beyond the end of the log would cover whatever is appended next, even the proposal of a deposed leader.
     pub(super) fn persist_committed(&mut self) {
-        let committed = self.history.committed();
+        let committed = self.history.committed().min(self.history.durable());
         if committed > self.writes.last_commit_point() {
             self.issue(LogOp::Committed(committed));
         }

@@ -35,6 +35,7 @@ impl Writes {
             LogOp::ResetTo(zxid) => {
                 // The entries of earlier writes are no longer part of the history.
                 self.log_writes.clear();
+                self.last_commit_point = *zxid;
                 Some(*zxid)
             }
             LogOp::Committed(zxid) => {
@@ -79,7 +80,7 @@ impl Writes {
         self.last_durable
     }
 
-    /// Returns the last commit point that was sent to the storage.
+    /// Returns the last commit point that was sent to the storage. A reset to a snapshot is one too.
     pub(super) const fn last_commit_point(&self) -> Zxid {
         self.last_commit_point
     }

@@ -36,10 +36,10 @@ async fn a_long_log_can_be_truncated_and_purged(harness: &dyn Harness) -> CaseRe
     expect_log_after_restart(harness, storage, &log).await
 }
 
-/// A server stores its commit point before the entries of the same batch.
+/// A server stores its commit point together with the next entries.
 async fn the_committed_zxid_of_a_long_log_is_known_after_a_restart(harness: &dyn Harness) -> CaseResult {
     let (storage, _) = store_long_log(harness).await?;
-    let committed = zxid(LAST_EPOCH, SHORT_EPOCH_LEN + 2);
+    let committed = zxid(LAST_EPOCH, SHORT_EPOCH_LEN);
     let more = entries(LAST_EPOCH, SHORT_EPOCH_LEN + 1..=SHORT_EPOCH_LEN + 3);
     write(&*storage, vec![LogOp::Committed(committed), LogOp::Append(more)]).await?;
     let storage = restart(harness, storage).await;

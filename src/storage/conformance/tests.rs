@@ -27,7 +27,7 @@ enum Bug {
     ScansOnePage,
     SortsByLittleEndianKeys,
     SortsByHexadecimalKeys,
-    CommitsOnlyStoredEntries,
+    ForgetsCommitPointBeforeEntries,
     ReportsLossOnlyOnce,
     AnyEntryEndsLoss,
     LossNeverEnds,
@@ -103,9 +103,8 @@ impl Storage for Journal {
                 Record::Start => drop(self.state.recover().await?),
                 Record::Chunk(chunk) => self.state.save_snapshot(chunk).await?,
                 Record::Batch(mut batch) => {
-                    if let [LogOp::Committed(zxid), LogOp::Append(entries)] = &batch.ops[..]
-                        && *zxid >= entries[0].zxid
-                        && self.bug == Some(Bug::CommitsOnlyStoredEntries)
+                    if let [LogOp::Committed(_), LogOp::Append(_)] = &batch.ops[..]
+                        && self.bug == Some(Bug::ForgetsCommitPointBeforeEntries)
                     {
                         batch.ops.remove(0);
                     }

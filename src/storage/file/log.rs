@@ -68,8 +68,7 @@ impl Log {
         let mut new_control = None;
         for op in ops {
             if let LogOp::Committed(zxid) = op {
-                // The pending entries will record this commit point, even if it is later than their own zxids. That stays correct
-                // if only some of them survive a power cut: everything before a committed entry is committed too.
+                // The pending entries will record this commit point.
                 self.is_commit_saved &= zxid <= self.committed;
                 self.committed = self.committed.max(zxid);
                 continue;

@@ -507,3 +507,20 @@ fn snapshot_of_an_earlier_link_is_reported_only_once_it_has_replaced_the_log() {
     net.until("S3 is synced", |net| net.zab(3).is_synced());
     assert!(has_reported(&net));
 }
+
+#[test]
+fn power_cut_during_a_catch_up_leaves_no_commit_point_beyond_the_log() {
+    for seed in 0..10 {
+        let mut net = Net::new(3, 0, seed);
+        net.form(3, &[2]);
+        net.commit(3, 30, &[2, 3]);
+        net.disk_delay = Duration::from_millis(20);
+        net.follow(1, 3);
+        net.until("S1 knows of commits that are not on its disk", |net| {
+            net.zab(1).committed() > net.zab(1).durable_tip() && net.server(1).writes.len() > 2
+        });
+        net.crash(1);
+        let disk = &net.server(1).disk;
+        assert!(disk.committed <= disk.tip(), "seed {seed}");
+    }
+}

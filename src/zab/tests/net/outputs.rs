@@ -74,6 +74,10 @@ impl Net {
                         let before = self.ghost.initial.insert(epoch, server.disk.history());
                         assert!(before.is_none(), "epoch {epoch} has a second leader");
                     }
+                    if let LogOp::Committed(zxid) = op {
+                        let durable = server.disk.tip();
+                        assert!(zxid <= durable, "the commit point {zxid} is stored before its entry");
+                    }
                     let delay = self.disk_delay;
                     let spread = 1 + delay.as_micros() as u64;
                     let mut done = now + delay + Duration::from_micros(self.rng.below(spread));
