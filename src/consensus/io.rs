@@ -38,8 +38,8 @@ pub enum ConsensusInput {
     /// These servers are the members from now on, voters and observers. Tell each server, and put them in its configuration for
     /// the next start. The voters in effect stay members, even if they are missing here.
     SetMembers(BTreeSet<ServerId>),
-    /// Asks the leader to change the voters; other servers ignore it. The new voters must be members. The change is safe between
-    /// any two lists, and takes effect if quorums of both are synced. Ask again if
+    /// Asks the leader to change the voters; other servers ignore it. The new voters must be members, and at least one needs a
+    /// weight above 0. The change is safe between any two lists, and takes effect if quorums of both are synced. Ask again if
     /// [`voters`](super::Consensus::voters) shows that it has not.
     ChangeVoters(VoterList),
     /// The host is about to stop this server. This is optional. With it, a leader names its successor. Carry out the remaining

@@ -81,7 +81,8 @@ impl Running {
                 protocol.set_members(members, &[]);
             }
             ConsensusInput::ChangeVoters(voters) => {
-                if !voters.is_empty() && voters.iter().all(|voter| protocol.is_member(voter.server)) {
+                let has_weight = voters.iter().any(|voter| voter.weight > 0);
+                if has_weight && voters.iter().all(|voter| protocol.is_member(voter.server)) {
                     protocol.change_voters(now, voters);
                 }
             }

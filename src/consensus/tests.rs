@@ -9,7 +9,7 @@ use super::*;
 use crate::codec;
 use crate::storage::{MemoryStorage, Storage as _, perform};
 use crate::transport::captured_log::CapturedLog;
-use crate::types::{SeededRng, WallTime, Zxid};
+use crate::types::{SeededRng, Voter, WallTime, Zxid};
 
 struct Host {
     storage: MemoryStorage,
@@ -296,6 +296,41 @@ fn voters_are_replaced_under_load_and_the_old_leader_hands_over() {
         (4..=6).for_each(|number| net.input(sid(number), ConsensusInput::SetMembers(members.clone())));
         net.commit(sid(6));
     }
+}
+
+/// Returns the voters 1 to 3, of which only `heavy` have a weight.
+fn weighted(heavy: &[ServerId]) -> VoterList {
+    (1..=3)
+        .map(sid)
+        .map(|server| Voter { server, weight: heavy.contains(&server).into(), group: 0 })
+        .collect()
+}
+
+#[test]
+fn change_to_the_weight_0_survives_a_power_cut_of_the_leader_at_any_time() {
+    for millis in (0..70).step_by(2) {
+        let mut net = Net::new(millis, 3, 3);
+        net.commit(sid(1));
+        let leader = net.leader().unwrap();
+        net.input(leader, ConsensusInput::ChangeVoters(weighted(&[leader])));
+        (0..millis).for_each(|_| net.step());
+        // The leader's disk stops, while its messages still arrive.
+        for _ in 0..20 {
+            net.events.retain(|(_, to, event)| *to != leader || !matches!(event, Event::Task(_)));
+            net.step();
+        }
+        net.start(leader);
+        net.commit(leader);
+    }
+}
+
+#[test]
+fn voters_without_any_weight_are_ignored() {
+    let mut net = Net::new(0, 3, 3);
+    net.commit(sid(1));
+    let leader = net.leader().unwrap();
+    net.input(leader, ConsensusInput::ChangeVoters(weighted(&[])));
+    assert!(net.get(leader).zab().unwrap().is_established(), "the leader has started another epoch");
 }
 
 #[test]

@@ -182,8 +182,9 @@ impl Leader {
         learner.record_progress(core.now);
         let counts = learner.counts_in(Tally::Joined);
         if let LeaderStage::Gathering { epoch } = self.stage {
-            // This voter may have committed entries that this server lacks.
-            let votes = counts && self.voters.quorum().is_voter(from);
+            // This voter may have committed entries that this server lacks. A voter without weight is ignored like an
+            // observer: no quorum depends on it, and it could never lead in this server's place.
+            let votes = counts && self.voters.quorum().weight(from) > 0;
             if votes && (ack.current, tip) > (core.stable.current(), core.history.tip()) {
                 return Err(StepDownReason::LessRecent(from));
             }

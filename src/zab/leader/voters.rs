@@ -4,8 +4,8 @@
 //! leader bid for a new epoch that starts with both the old and the new list:
 //!
 //! 1. Quorums of both lists promise the epoch, and make the leader's history, the epoch and both lists durable. Then the
-//!    new voters record that they decide alone. Once a quorum of them has stored that record durably, all other servers
-//!    are notified.
+//!    new voters with a weight above 0 record that they decide alone. Once a quorum of them has stored that record
+//!    durably, all other servers are notified.
 //! 2. A server that knows only the old voters needs a quorum of them to lead. Every such quorum has a server with the new
 //!    epoch, so the bidder finds a more recent history than its own and steps down.
 //! 3. A server that knows both lists needs quorums of both. A server that knows only the new list needs a quorum of the

@@ -1,6 +1,7 @@
 //! How the history of a learner follows the leader's (ZAB paper, phases 2 and 3).
 
-use crate::types::{EntryId, Epoch, LogEntry, LogOp, Zxid};
+use crate::quorum::Quorum;
+use crate::types::{EntryId, Epoch, LogEntry, LogOp, Membership, Zxid};
 
 use super::super::core::Core;
 use super::super::message::{Body, SyncMode};
@@ -154,9 +155,10 @@ impl Learner {
             ));
         }
         self.commit(core, committed)?;
-        if core.stable.membership().previous.is_some()
-            && core.stable.membership().voters.contains(core.config.server)
-        {
+        // A server without weight among the new voters waits for the leader. Until a quorum of those has completed the
+        // change, its old vote may be needed to elect one of them.
+        let Membership { voters, previous, .. } = core.stable.membership();
+        if previous.is_some() && Quorum::from(voters).weight(core.config.server) > 0 {
             core.complete_voter_change();
             self.state.completion = Some(core.last_ticket());
         }

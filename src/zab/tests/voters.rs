@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::types::VoterList;
+use crate::types::{Voter, VoterList};
 use crate::zab::{JoinRefusal, StepDownReason, ZabRole};
 
 use super::net::{Faults, Net, sid};
@@ -131,6 +131,31 @@ fn removed_voters_help_to_replace_a_leader_that_crashes_during_the_change() {
         assign(net, true);
         [1, 2].iter().any(|number| net.zab(*number).is_established())
     });
+}
+
+/// A voter of weight 0 is never elected, so no later bid would have its history.
+#[test]
+fn uncommitted_entry_of_a_voter_without_weight_does_not_end_a_bid() {
+    let weighted = |voter: Voter| Voter { weight: u32::from(voter.server != sid(4)), ..voter };
+    let voters: VoterList = list(&[1, 2, 3, 4]).iter().map(weighted).collect();
+    let mut net = Net::with(4, 0, 33, |config| config.voters = voters.clone());
+    net.form(3, &[1, 2, 4]);
+    net.isolate(1);
+    net.isolate(2);
+    let last = net.propose(3, 1).pop();
+    net.until("only S4 has received the entry", |net| Some(net.zab(4).durable_tip()) == last);
+    net.crash(3);
+    net.heal();
+
+    // S1 is needed for the quorum. It joins, but its promise takes longer than the promise of S4.
+    net.lead(2);
+    net.follow(1, 2);
+    net.until("S1 writes its promise", |net| !net.zab(1).is_settled());
+    net.server(1).writes.iter_mut().for_each(|(done, ..)| *done += Duration::from_millis(50));
+    net.follow(4, 2);
+    net.until("the bid is decided", |net| net.zab(2).is_established() || net.zab(2).role() == ZabRole::Idle);
+    assert_eq!(net.server(2).ended, []);
+    net.commit(2, 1, &[1, 2, 4]);
 }
 
 #[test]
