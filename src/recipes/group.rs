@@ -153,7 +153,7 @@ impl Members {
         Ok(&self.members)
     }
 
-    /// Applies all changes that have arrived. Returns whether the members differ from before.
+    /// Applies all changes that arrived before the call. Returns whether the members differ from before.
     pub(super) async fn update(&mut self, wait: Wait) -> Result<bool, RecipeError> {
         let (mirror, changes) = match &mut self.mirror {
             Some(mirror) => mirror,
@@ -165,12 +165,13 @@ impl Members {
             }
         };
         let is_stale = &mut self.is_stale;
+        let pass = mirror.next_pass();
         let received = poll_fn(|context| {
             loop {
                 match changes.poll_next_unpin(context) {
                     Poll::Ready(Some(Ok(_))) => *is_stale = true,
                     Poll::Ready(ended) => return Poll::Ready(ended.map_or(Ok(()), |last| last.map(drop))),
-                    Poll::Pending if (*is_stale || wait == Wait::No) && mirror.is_idle() => {
+                    Poll::Pending if (*is_stale || wait == Wait::No) && mirror.has_caught_up(pass) => {
                         return Poll::Ready(Ok(()));
                     }
                     Poll::Pending => return Poll::Pending,

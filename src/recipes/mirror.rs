@@ -12,7 +12,7 @@ use crate::client::{Client, NodeData, SessionState};
 use crate::types::ZnodePath;
 
 use super::RecipeError;
-use super::mirror_copy::{MirrorChange, MirrorCopy};
+use super::mirror_copy::{MirrorChange, MirrorCopy, Pass};
 use super::mirror_updater::{Scope, Updater};
 
 /// A local cache of one node, of a node and its children, or of a whole subtree. Reading from the cache sends no
@@ -106,10 +106,18 @@ impl Mirror {
         self.copy.lock().is_synced && self.client.state() == SessionState::Connected
     }
 
-    /// Returns whether all events that have arrived were applied to the copy. Also returns `true` while the client is
-    /// disconnected, because no events can arrive.
-    pub(super) fn is_idle(&self) -> bool {
-        self.copy.lock().is_idle || self.client.state() != SessionState::Connected
+    /// Returns the pass that will handle the events that have arrived by now.
+    pub(super) fn next_pass(&self) -> Pass {
+        self.copy.lock().started.next()
+    }
+
+    /// Returns whether the copy contains the events that were waiting for `pass`, even if more have arrived since. Also returns
+    /// `true` while the client is disconnected, because no events can arrive.
+    pub(super) fn has_caught_up(&self, pass: Pass) -> bool {
+        let copy = self.copy.lock();
+        let is_current = copy.is_idle || (copy.is_synced && copy.completed >= pass);
+        drop(copy);
+        is_current || self.client.state() != SessionState::Connected
     }
 
     async fn open(

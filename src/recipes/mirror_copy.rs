@@ -27,6 +27,20 @@ pub(super) struct MirrorCopy {
     pub(super) is_synced: bool,
     /// Whether the updater has nothing to do until the next event arrives.
     pub(super) is_idle: bool,
+    /// The last pass that the updater has started.
+    pub(super) started: Pass,
+    /// The last pass whose results are in `nodes`.
+    pub(super) completed: Pass,
+}
+
+/// The number of a pass, in which the updater handles all events that arrived before the pass started.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
+pub(super) struct Pass(u64);
+
+impl Pass {
+    pub(super) const fn next(self) -> Self {
+        Self(self.0 + 1)
+    }
 }
 
 impl MirrorCopy {

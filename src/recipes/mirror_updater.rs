@@ -81,8 +81,10 @@ impl Updater {
         Ok(())
     }
 
-    /// Updates the nodes that have events.
+    /// Makes one pass: updates the nodes that have events.
     async fn handle_events(&mut self) -> Result<(), ClientError> {
+        let pass = self.copy.lock().started.next();
+        self.copy.lock().started = pass;
         let (mut outdated, mut unread) = (Vec::new(), Vec::new());
         for (path, event) in std::mem::take(&mut self.events.latest) {
             let known = self.copy.lock().nodes.get(&path).map(|node| node.stat.mzxid);
@@ -98,6 +100,7 @@ impl Updater {
         let walk = Walk::of_nodes(&self.scope.client, &self.scope.root, unread);
         let nodes = self.events.receive_during(walk.finish()).await?;
         self.update(outdated, nodes);
+        self.copy.lock().completed = pass;
         Ok(())
     }
 

@@ -1,10 +1,11 @@
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use futures::FutureExt as _;
 
 use quorate::client::{Client, ClientOptions};
 use quorate::recipes::{Group, Instances, RecipeError, Registry};
-use quorate_sim::World;
+use quorate_sim::{Latency, World, WorldConfig};
 
 use super::support::{
     SEEDS, assert_nothing_left, check, check_with, open, options, short_lived_containers, watched_paths,
@@ -59,6 +60,41 @@ fn members_are_right_after_events_were_lost() {
         let paths: Vec<_> =
             members.current().await.unwrap().iter().map(|member| member.path.clone()).collect();
         assert_eq!(paths, expected.iter().map(|guard| guard.path().clone()).collect::<Vec<_>>());
+    });
+}
+
+#[test]
+fn members_are_returned_promptly_while_their_data_keeps_changing() {
+    const ROUND_TRIP: Duration = Duration::from_millis(60);
+    let config = WorldConfig { client_latency: Latency::fixed(ROUND_TRIP / 2), ..WorldConfig::default() };
+    check_with(0..2, &config, async |world: World| {
+        let (owner, reader) = (world.client(), world.client());
+        let group = Group::new(&owner, "/group").unwrap();
+        let (mut guards, mut publishers) = (Vec::new(), Vec::new());
+        for _ in 0..4 {
+            let guard = group.join(&0).await.unwrap();
+            // The writes of the members are spread over a round trip.
+            world.sleep(ROUND_TRIP / 4).await;
+            let (client, path) = (owner.clone(), guard.path().clone());
+            publishers.push(world.spawn(async move { while client.set(&path, "1").await.is_ok() {} }));
+            guards.push(guard);
+        }
+        let mut members = Group::new(&reader, "/group").unwrap().members();
+        members.current().await.unwrap();
+
+        for _ in 0..3 {
+            guards.push(group.join(&0).await.unwrap());
+            reader.sync().await.unwrap();
+            // The rest of one pass over the events, and the next one, take two round trips each.
+            let found = world.timeout(5 * ROUND_TRIP, members.current()).await;
+            assert_eq!(
+                found.expect("the call waits for a pause in the changes").unwrap().len(),
+                guards.len()
+            );
+        }
+        guards.push(group.join(&0).await.unwrap());
+        let found = world.timeout(10 * ROUND_TRIP, members.changed()).await;
+        assert_eq!(found.expect("the change is not reported").unwrap().len(), guards.len());
     });
 }
 
