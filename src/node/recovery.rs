@@ -113,11 +113,19 @@ async fn load(
         PeerError::Machine(error) => NodeError::Halted(error.into()),
         error => error.into(),
     })?;
-    if let Some(record) = acknowledged {
-        peer.restore_acknowledged(&record);
+    if let Some(record) = &acknowledged {
+        peer.restore_acknowledged(record);
     }
     replay(&mut peer, storage, replay_to).await?;
-    peer.failed_machine().map_or(Ok(peer), |error| Err(Halt::Machine(error).into()))
+    if let Some(error) = peer.failed_machine() {
+        return Err(Halt::Machine(error).into());
+    }
+    if acknowledged.is_none() {
+        // The storage creates its file now, and not during the shutdown, when the directory may be in the middle of its removal.
+        // This comes last, because a refused start must change nothing.
+        let _only_a_hint = storage.save_acknowledged(Bytes::new()).await;
+    }
+    Ok(peer)
 }
 
 /// Applies the entries of the log up to `last`. The storage reads the next batch and workers decode it while an earlier one is applied.

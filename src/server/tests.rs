@@ -67,6 +67,18 @@ fn no_streams() -> Streams {
     })
 }
 
+/// A server that was dropped stops in the background. Its owner may be removing the directory meanwhile.
+#[tokio::test]
+async fn stopping_server_creates_no_record_of_acknowledgements() {
+    let dir = Dir::new("no-late-file");
+    let server = Server::builder(&dir.0).members(1, [(1, free_address())]).start().await.unwrap();
+    fs::remove_file(dir.0.join("acknowledged")).unwrap();
+    server.client().unwrap().put("/a", "").await.unwrap();
+    tokio::time::sleep(Duration::from_millis(300)).await;
+    server.stop().await;
+    assert!(!dir.0.join("acknowledged").exists());
+}
+
 #[tokio::test]
 async fn second_start_on_the_same_streams_leaves_the_first_server_running() {
     let (dir, streams) = (Dir::new("same-streams"), no_streams());

@@ -92,7 +92,8 @@ pub trait Storage: Send + Sync {
     -> Result<SnapshotChunk, StorageError>;
 
     /// Replaces the [record of acknowledgements](crate::peer::Peer::acknowledged), about a kilobyte at most. Called up to
-    /// once a second, also during other calls. An error does not poison the storage, and the record may then be lost.
+    /// once a second, also during other calls. An error does not poison the storage, and the record may then be lost. A server
+    /// that finds no record at startup saves an empty one.
     ///
     /// By default nothing is kept. A start then may not notice that the end of the log is missing. And after a restart of all servers, a
     /// leader recognises no older disk image.

@@ -66,13 +66,14 @@ fn record_of_acknowledgements_is_on_disk_after_a_stop_and_ignored_if_damaged() {
         [servers.start(1, &all, open(dir.path("1"), 1)), servers.start(2, &all, MemoryStorage::new())];
     let client = servers.client(&nodes[0]);
     block_on(async {
-        while !dir.path("1/acknowledged").exists() {
+        let empty = crate::codec::encode_frame(&bytes::Bytes::new()).unwrap();
+        while fs::read(dir.path("1/acknowledged")).unwrap_or_default().len() <= empty.len() {
             client.create("/n-", "").sequential().await.unwrap();
         }
         for node in nodes {
             node.stop().await;
         }
-        assert!(open(dir.path("1"), 1).acknowledged().await.is_some());
+        assert!(open(dir.path("1"), 1).acknowledged().await.is_some_and(|record| !record.is_empty()));
         fs::write(dir.path("1/acknowledged"), "something else").unwrap();
         let storage = open(dir.path("1"), 1);
         storage.recover().await.unwrap();

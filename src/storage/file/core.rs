@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
 
-use super::acknowledged::{self, ACKNOWLEDGED};
+use super::acknowledged::{ACKNOWLEDGED, AcknowledgedFile};
 use super::index::{Index, read_ranges};
 use super::log::Log;
 use super::record::MAX_PAYLOAD;
@@ -42,6 +42,7 @@ pub(super) struct Core {
     truncation: RwLock<()>,
     index: Mutex<Option<Arc<Mutex<Index>>>>,
     failed: Mutex<Option<String>>,
+    acknowledged: AcknowledgedFile,
     _lock: Box<dyn DirLock>,
 }
 
@@ -68,6 +69,7 @@ impl Core {
             truncation: RwLock::new(()),
             index: Mutex::new(None),
             failed: Mutex::new(None),
+            acknowledged: AcknowledgedFile::default(),
             _lock: lock,
         })
     }
@@ -130,11 +132,11 @@ impl Core {
     pub(super) fn save_acknowledged(&self, record: &Bytes) -> Result<(), StorageError> {
         self.check()?;
         let to_error = io_error(|| format!("writing {}", self.fs.display(ACKNOWLEDGED)));
-        acknowledged::save(&*self.fs, record).map_err(to_error)
+        self.acknowledged.save(&*self.fs, record).map_err(to_error)
     }
 
     pub(super) fn acknowledged(&self) -> Option<Bytes> {
-        acknowledged::load(&*self.fs)
+        self.acknowledged.load(&*self.fs)
     }
 
     /// Returns whether a file that the next start needs is gone or replaced.
