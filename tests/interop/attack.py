@@ -9,14 +9,17 @@
     tests/interop/attack.py hung                                            stops the thread that writes the log, as a hung disk would
     tests/interop/attack.py nodes    [--nodes 1000000] [--only KIND,…]      the worst requests, with very many nodes
 
-Needs Linux, Python and openssl; `hung` also needs the permission to use ptrace. `--program` is the program (the release build by
-default), `--victim` the attacked server: leader (the default) or follower. Fails only if a server stops, does not serve afterwards,
-or stays ready with a hung disk; the times depend on the machine.
+Needs Linux, Python and openssl; `hung` also needs the permission to use ptrace, and exits with 77 without it. `--program` is the program
+(the release build by default), `--victim` the attacked server: leader (the default) or follower. Fails only if the load cannot be set up,
+or if a server executes no writes, stops, does not serve afterwards, or stays ready with a hung disk; the times depend on the machine.
+
+`--smoke` makes a short run with a small load. It shows that this script works, but its figures mean nothing.
 """
 
 import argparse
 import asyncio
 import ctypes
+import errno
 import glob
 import http.client
 import multiprocessing
@@ -34,7 +37,7 @@ import time
 
 import worst
 from ensemble import Ensemble, free_ports
-from load import OPEN, Load
+from load import OPEN, Load, seconds_until
 from wire import Closed, Session, Writer
 
 LARGE = 100_000
@@ -88,7 +91,7 @@ class TlsEnsemble(Ensemble):
         shutil.rmtree(self.dir)
 
 
-def bystander(port, stop, gaps):
+def bystander(port, stop, gaps, has_written):
     """Sends one small write at a time. Reports the longest wait, the executed and refused writes, and the lost connections."""
     session, longest, writes, refused, lost = None, 0.0, 0, 0, 0
     last = time.monotonic()
@@ -100,6 +103,7 @@ def bystander(port, stop, gaps):
             if session.call("set", f"/bystander-{port}", b"x", -1).error == 0:
                 now = time.monotonic()
                 longest, last, writes = max(longest, now - last), now, writes + 1
+                has_written.value = True
             else:
                 refused += 1
         except (OSError, Closed, struct.error):
@@ -124,17 +128,23 @@ class Bystanders:
 
     def __init__(self, ensemble):
         self.ensemble, self.stop, self.gaps = ensemble, multiprocessing.Event(), multiprocessing.Queue()
+        self.written = [multiprocessing.RawValue("b") for _ in ensemble.clients]
         self.processes = [
-            multiprocessing.Process(target=bystander, args=(port, self.stop, self.gaps)) for port in ensemble.clients
+            multiprocessing.Process(target=bystander, args=(port, self.stop, self.gaps, has_written))
+            for port, has_written in zip(ensemble.clients, self.written)
         ]
         self.bare = multiprocessing.Value("d")
         self.processes.append(multiprocessing.Process(target=bare_syncs, args=(ensemble.dir, self.stop, self.bare)))
         for process in self.processes:
             process.start()
 
+    def until_all_have_written(self):
+        seconds_until(lambda: all(has_written.value for has_written in self.written))
+
     def report(self, what):
+        self.until_all_have_written()
         self.stop.set()
-        found = sorted(self.gaps.get() for _ in self.ensemble.clients)
+        found = sorted(self.gaps.get(timeout=300) for _ in self.ensemble.clients)
         for process in self.processes:
             process.join()
         found = {port: rest for port, *rest in found}
@@ -179,23 +189,23 @@ async def connect_all(port, count, first=b"", spread=True):
     return await asyncio.gather(*(one(number) for number in range(count)))
 
 
-def seconds_until(is_done, limit=60):
-    began = time.monotonic()
-    while not is_done():
-        if time.monotonic() > began + limit:
-            raise SystemExit(f"the expected state was not reached in {limit} s")
-        time.sleep(0.02)
-    return time.monotonic() - began
+def pause(options, seconds):
+    """Lets the servers or the load settle. A smoke run needs no steady state, so it hardly waits."""
+    time.sleep(seconds / options.divisor)
 
 
 def tls(ensemble, victim, options):
     hello = client_hello()
+    # The load reads no responses, so it would not notice if the server rejected this message. 22 is the type of a handshake record.
+    with socket.create_connection(("127.0.0.1", ensemble.secure[victim]), 60) as connection:
+        connection.sendall(hello)
+        assert connection.recv(1) == bytes([22]), "the server did not continue the handshake"
     watching = Bystanders(ensemble)
-    time.sleep(1)
+    pause(options, 1)
     for _ in range(options.rounds):
         for connection in asyncio.run(connect_all(ensemble.secure[victim], options.connections, hello)):
             connection.close()
-    time.sleep(2)
+    pause(options, 2)
     watching.report("TLS handshakes")
 
 
@@ -229,8 +239,8 @@ def make_children(port, count):
 
 def greedy(ensemble, victim, options):
     port = ensemble.clients[victim]
-    make_children(port, 100_000)
-    time.sleep(2)
+    make_children(port, 100_000 // options.divisor)
+    pause(options, 2)
     for _ in range(options.rounds):
         before = ensemble.resident(victim)
         watching = Bystanders(ensemble)
@@ -248,7 +258,7 @@ def greedy(ensemble, victim, options):
             time.sleep(0.1)
         for session in sessions:
             session.drop()
-        time.sleep(20)
+        pause(options, 20)
         print(f"memory in MiB: {before} before, up to {most}, {ensemble.resident(victim)} 20 s later", flush=True)
         watching.report("long lists")
 
@@ -264,7 +274,7 @@ def flood(ensemble, victim, options):
     def few(when):
         """Measures the rate of 12 clients."""
         load = Load(ensemble.clients, 12, options.connections, LARGE, 8)
-        time.sleep(5)
+        pause(options, 5)
         rate = load.rate(options.seconds / 2)
         load.stop()
         print(f"12 clients, {when}: {rate:.0f} writes of 100 kB a second; {trouble(ensemble)}", flush=True)
@@ -278,6 +288,7 @@ def flood(ensemble, victim, options):
         while time.monotonic() < began + options.seconds:
             time.sleep(0.5)
             most = [max(most[n], ensemble.resident(n)) for n in range(3)]
+        seconds_until(lambda: load.done)
         rate = load.done / (time.monotonic() - began)
         print(
             f"{options.connections} clients: {rate:.0f} a second, {load.refused} refused, {load.lost} clients lost, "
@@ -304,13 +315,14 @@ def flood(ensemble, victim, options):
 
 
 class Greedy:
-    """A connection that sends as many requests as it can, and discards the answers."""
+    """A connection that sends as many requests as it can, and discards the answers. With `once`, it sends each request only once."""
 
-    def __init__(self, port, kind, number):
+    def __init__(self, port, kind, number, once):
         self.session = Session(f"127.0.0.1:{port}", timeout=40_000)
         frames = [struct.pack(">i", len(frame)) + frame for frame in kind(self.session, number)]
         # Small requests are sent many at a time. Otherwise this script would use the processors instead of the servers.
-        self.batch = max(1, (64 << 10) // len(frames[0])) if len(frames) == 1 else 1
+        self.batch = max(1, (64 << 10) // len(frames[0])) if len(frames) == 1 and not once else 1
+        self.once = once
         self.socket, self.frames = self.session.socket, [frame * self.batch for frame in frames]
         self.socket.setblocking(False)
         self.sent, self.left = 0, memoryview(b"")
@@ -318,6 +330,8 @@ class Greedy:
 
     def write(self):
         if not self.left:
+            if self.once and self.sent == len(self.frames):
+                return
             self.left, self.sent = memoryview(self.frames[self.sent % len(self.frames)]), self.sent + self.batch
         self.left = self.left[self.socket.send(self.left) :]
 
@@ -327,17 +341,21 @@ class Greedy:
             raise Closed
 
 
-def greedy_clients(port, index, numbers, together, stop, result):
+def greedy_clients(port, index, numbers, once, together, stop, result):
     """Opens several such connections to one server. They wait at the barrier when all are open, and again before they start."""
     kind, sent, lost, space = worst.KINDS[index], 0, 0, bytearray(1 << 20)
     watched = selectors.DefaultSelector()
 
     def add(number):
-        client = Greedy(port, kind, number)
+        client = Greedy(port, kind, number, once)
         watched.register(client.socket, client.wanted, client)
 
-    for number in numbers:
-        add(number)
+    try:
+        for number in numbers:
+            add(number)
+    except BaseException:
+        together.abort()
+        raise
     together.wait()
     together.wait()
     while not stop.is_set():
@@ -375,22 +393,23 @@ def nodes(ensemble, victim, options):
     with multiprocessing.Pool(2) as pool:
         pool.starmap(fill, [(ensemble.clients[victim], path, 0, half) for path in ("/wide", "/many")])
     print(f"{options.nodes} nodes after {time.monotonic() - begun:.0f} s", flush=True)
-    names = options.only.split(",") if options.only else [kind.__name__ for kind in worst.KINDS]
+    usual = [kind.__name__ for kind in worst.KINDS if not (options.smoke and kind in worst.SLOW)]
+    names = options.only.split(",") if options.only else usual
     for index in (index for index, kind in enumerate(worst.KINDS) if kind.__name__ in names):
         together, stop, results = multiprocessing.Barrier(4, timeout=300), multiprocessing.Event(), multiprocessing.Queue()
         shares = [range(server, options.connections, 3) for server in range(3)]
-        arguments = [(port, index, share, together, stop, results) for port, share in zip(ensemble.clients, shares)]
+        arguments = [(port, index, share, options.smoke, together, stop, results) for port, share in zip(ensemble.clients, shares)]
         clients = [multiprocessing.Process(target=greedy_clients, args=each) for each in arguments]
         for client in clients:
             client.start()
         together.wait()
         watching = Bystanders(ensemble)
-        time.sleep(0.5)
+        pause(options, 0.5)
         together.wait()
         time.sleep(options.seconds)
         stop.set()
-        found = [results.get() for _ in clients]
-        time.sleep(1)
+        found = [results.get(timeout=300) for _ in clients]
+        pause(options, 1)
         watching.report(f"{worst.KINDS[index].__name__} ({sum(sent for sent, _ in found)} sent, {sum(lost for _, lost in found)} lost)")
         for client in clients:
             client.join()
@@ -399,17 +418,16 @@ def nodes(ensemble, victim, options):
 def restart(ensemble, _victim, options):
     victim = ensemble.modes().index("follower")
     others = [port for n, port in enumerate(ensemble.clients) if n != victim]
-    for what, clients, size, window in [("100 B", 30, 100, 256), ("100 kB", options.connections, LARGE, 40)]:
+    for what, clients, size, window in [("100 B", 3 if options.smoke else 30, 100, 256), ("100 kB", options.connections, LARGE, 40)]:
         load = Load(others, clients, clients, size, window)
         # By then the log has its full length.
-        time.sleep(20)
-        before = load.rate(10)
+        pause(options, 20)
+        before = load.rate(10 / options.divisor)
         load.limit(0.7 * before)
         ensemble.stop(victim)
         ensemble.start(victim)
         began, done = time.monotonic(), load.done
-        while ensemble.mode(victim) != "follower":
-            time.sleep(0.02)
+        seconds_until(lambda: ensemble.mode(victim) == "follower", 300)
         serves = time.monotonic() - began
         Session(f"127.0.0.1:{ensemble.clients[victim]}").call("create", f"/back-{size}", b"", OPEN, 0)
         writes = time.monotonic() - began
@@ -422,23 +440,30 @@ def restart(ensemble, _victim, options):
         load.stop()
 
 
-def hung(ensemble, victim, _options):
+def hung(ensemble, victim, options):
     seize, interrupt, detach = 0x4206, 0x4207, 17
     names = glob.glob(f"/proc/{ensemble.processes[victim].pid}/task/*/comm")
     thread = next(int(name.split("/")[4]) for name in names if open(name).read() == "quorate-log\n")
 
     def ptrace(request):
         if ctypes.CDLL(None, use_errno=True).ptrace(request, thread, None, None) != 0:
+            if request == seize and ctypes.get_errno() == errno.EPERM:
+                print("skipped: this process is not permitted to use ptrace")
+                raise SystemExit(77)
             raise OSError(ctypes.get_errno(), "ptrace failed")
 
     watching = Bystanders(ensemble)
-    time.sleep(1)
+    pause(options, 1)
+    watching.until_all_have_written()
     ptrace(seize)
     ptrace(interrupt)
-    print(f"the server is not ready after {seconds_until(lambda: not ensemble.is_ready(victim)):.1f} s; syncLimit is 10 s", flush=True)
-    time.sleep(3)
-    watching.report("hung disk")
-    ptrace(detach)
+    try:
+        print(f"the server is not ready after {seconds_until(lambda: not ensemble.is_ready(victim)):.1f} s; syncLimit is 10 s", flush=True)
+        pause(options, 3)
+        watching.report("hung disk")
+    finally:
+        # Waiting for a killed server would block while one of its threads is traced.
+        ptrace(detach)
 
 
 ATTACKS = {
@@ -462,10 +487,17 @@ def main():
     parser.add_argument("--seconds", type=int)
     parser.add_argument("--logs", help="copy the logs of the servers to this directory at the end")
     parser.add_argument("--files", type=int, help="the limit of file descriptors for each server")
-    parser.add_argument("--nodes", type=int, default=1_000_000)
+    parser.add_argument("--nodes", type=int)
     parser.add_argument("--only", help="the kinds of requests for `nodes`, separated by commas: names of functions in worst.py")
+    parser.add_argument("--smoke", action="store_true", help="a short run with a small load, to check that this script works")
     options = parser.parse_args()
     attack, connections, rounds, seconds, more = ATTACKS[options.attack]
+    # Divides the pauses, and the length of the list in `greedy`.
+    options.divisor = 100 if options.smoke else 1
+    if options.smoke:
+        # The kinds of `nodes` have up to two roles. `flood` compares with 12 clients, each of which needs its own node.
+        connections, rounds, seconds = 12 if options.attack == "flood" else 2, 1, 0.05
+    options.nodes = options.nodes or (2 * connections * worst.MOST if options.smoke else 1_000_000)
     options.connections = options.connections or connections
     options.rounds = options.rounds or rounds
     options.seconds = options.seconds or seconds
@@ -473,11 +505,18 @@ def main():
     hard = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
     resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
     ensemble = TlsEnsemble(options.program, options.files, more)
-    ensemble.until_all_serve()
-    victim = next(n for n, mode in enumerate(ensemble.modes()) if mode == options.victim)
-    print(f"the {options.victim} is server {victim + 1}", flush=True)
-    attack(ensemble, victim, options)
-    ensemble.until_all_serve()
+    try:
+        ensemble.until_all_serve()
+        victim = next(n for n, mode in enumerate(ensemble.modes()) if mode == options.victim)
+        print(f"the {options.victim} is server {victim + 1}", flush=True)
+        attack(ensemble, victim, options)
+        ensemble.until_all_serve()
+    except BaseException:
+        # Python would wait for the clients indefinitely, and the servers would outlive this script.
+        for child in multiprocessing.active_children():
+            child.kill()
+        ensemble.close(failed=True)
+        raise
     ensemble.finish(options.logs)
 
 

@@ -18,7 +18,7 @@ import threading
 import time
 
 from ensemble import Ensemble, Server
-from load import ANSWER, OPEN
+from load import ANSWER, OPEN, seconds_until
 from wire import Session, Writer
 
 DATA = b"x" * 100
@@ -56,14 +56,16 @@ def write(port, rate, results):
                 rest = rest[4 + length :]
                 found.append((due[0], now - due.popleft()))
         if len(found) >= rate // 4:
-            results.put(found)
+            results.put((port, found))
             found = []
 
 
-def collect(results, writes):
+def collect(results, writes, latest):
     """Reads results all the time: a full queue would keep those that come later."""
     while True:
-        writes += results.get()
+        port, found = results.get()
+        writes += found
+        latest[port] = found[-1][0]
 
 
 def percentile(times, share):
@@ -102,8 +104,10 @@ def measure(servers, options):
     writers = [multiprocessing.Process(target=write, args=(port, options.rate / 3, results), daemon=True) for port in servers.clients]
     for writer in writers:
         writer.start()
-    writes = []
-    threading.Thread(target=collect, args=(results, writes), daemon=True).start()
+    # For each writer, `latest` holds the time at which its last reported write was due.
+    writes, latest = [], {}
+    threading.Thread(target=collect, args=(results, writes, latest), daemon=True).start()
+    seconds_until(lambda: len(latest) == len(writers))
     time.sleep(3)
     prefix = options.file or os.path.join(servers.dir, "backup")
     windows = []
@@ -114,7 +118,7 @@ def measure(servers, options):
         middle = time.monotonic()
         subprocess.run([servers.program, "backup", servers.servers[number % 3].config, file], check=True, capture_output=True)
         windows.append((began, middle, time.monotonic()))
-    time.sleep(1)
+    seconds_until(lambda: min(latest.values()) >= windows[-1][2])
     for writer in writers:
         writer.terminate()
     quiet = [took for due, took in writes if any(began <= due < middle for began, middle, _ in windows)]
@@ -134,8 +138,7 @@ def measure(servers, options):
     subprocess.run([servers.program, "restore", new.config, file], check=True, capture_output=True)
     restored = time.monotonic()
     servers.start(3)
-    while servers.mode(3) != "standalone":
-        time.sleep(0.02)
+    seconds_until(lambda: servers.mode(3) == "standalone", 300)
     print(f"restored in {restored - began:.1f} s; the new server serves {time.monotonic() - restored:.1f} s after its start")
     servers.stop(3)
 

@@ -17,6 +17,16 @@ EXISTS = -110
 ANSWER = struct.Struct(">iiqi")
 
 
+def seconds_until(is_done, limit=60):
+    """Waits for a condition, and returns how long that took. Fails after `limit` seconds."""
+    began = time.monotonic()
+    while not is_done():
+        if time.monotonic() > began + limit:
+            raise TimeoutError(f"the expected state was not reached in {limit} s")
+        time.sleep(0.02)
+    return time.monotonic() - began
+
+
 class Client:
     """Sets the data of its nodes in turn, with up to `window` requests in flight."""
 
@@ -71,7 +81,9 @@ class Load:
         self.began = multiprocessing.Event()
         self.process = multiprocessing.Process(target=self._run, args=(ports, clients, nodes, size, window), daemon=True)
         self.process.start()
-        self.began.wait()
+        while not self.began.wait(0.1):
+            if not self.process.is_alive():
+                raise SystemExit("the clients of the load failed to start")
 
     done, refused, lost = (property(lambda self, n=n: self.counts[n]) for n in range(3))
 
@@ -81,9 +93,10 @@ class Load:
         return self.counts[3] / 1000
 
     def rate(self, seconds):
-        """Measures the writes per second for this time."""
+        """Measures the writes per second for this time, or until the first write if that takes longer."""
         done, began = self.done, time.monotonic()
         time.sleep(seconds)
+        seconds_until(lambda: self.done > done)
         return (self.done - done) / (time.monotonic() - began)
 
     def limit(self, rate):

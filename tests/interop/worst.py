@@ -414,6 +414,11 @@ def largest_lists(session, number):
 
 
 LARGEST = [largest_creates, largest_sets, largest_events, largest_depths, largest_checks, largest_lists]
+# `attack.py --smoke` leaves these out, because each takes many seconds with a debug build.
+SLOW = [
+    depths, ephemerals, hidden_by_turns, hidden_deletes, long_names, long_ephemerals, closings, one_closing, containers,
+    watched_ancestors, largest_creates, largest_events, largest_depths, largest_lists,
+]  # fmt: skip
 KINDS = [
     nothing, quotas, creates, sets, small_sets, small_multis, set_others, sequences, fails_last, too_expensive, checks, large_data,
     long_acls, depths, lists, counts, multi_reads, large_reads, ephemerals, many_watches, short_watches, long_watches, deep_watches,
