@@ -29,8 +29,10 @@ use tokio::task::yield_now;
 
 type Result<T> = std::result::Result<T, Box<dyn Error + Send + Sync>>;
 
-const ROUNDS: usize = 5;
-const ROUND: Duration = Duration::from_millis(400);
+/// `cargo test` also runs this bench, in a debug build, as a short smoke test.
+const IS_SMOKE_TEST: bool = cfg!(debug_assertions);
+const ROUNDS: usize = if IS_SMOKE_TEST { 1 } else { 5 };
+const ROUND: Duration = Duration::from_millis(if IS_SMOKE_TEST { 20 } else { 400 });
 const DATA: [u8; 100] = [7; 100];
 
 fn main() -> Result<()> {

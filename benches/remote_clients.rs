@@ -26,13 +26,15 @@ use quorate::recipes::Lock;
 use quorate::remote::ConnectOptions;
 use tokio::runtime::Runtime;
 
-const ROUNDS: usize = 9;
-const ROUND: Duration = Duration::from_millis(300);
+/// `cargo test` also runs this bench, in a debug build, as a short smoke test.
+const IS_SMOKE_TEST: bool = cfg!(debug_assertions);
+const ROUNDS: usize = if IS_SMOKE_TEST { 1 } else { 9 };
+const ROUND: Duration = Duration::from_millis(if IS_SMOKE_TEST { 20 } else { 300 });
 /// How many clients connect in total.
-const CLIENTS: usize = 10_000;
+const CLIENTS: usize = if IS_SMOKE_TEST { 50 } else { 10_000 };
 /// How many clients connect before the memory is measured, so that memory shared by all clients is not counted.
-const FIRST: usize = 1_000;
-const CONTENDERS: usize = 100;
+const FIRST: usize = CLIENTS / 10;
+const CONTENDERS: usize = if IS_SMOKE_TEST { 5 } else { 100 };
 const DATA: [u8; 100] = [7; 100];
 
 fn main() {
@@ -160,7 +162,7 @@ async fn hold_many(dir: &Path) {
     let more: Vec<_> = stream::iter(FIRST..CLIENTS).map(connect).buffer_unordered(50).collect().await;
     let took = started.elapsed();
     let [of_server, of_client] =
-        [0, 1].map(|at| (resident(processes[at]) - before[at]) / (CLIENTS - FIRST) as u64);
+        [0, 1].map(|at| resident(processes[at]).saturating_sub(before[at]) / (CLIENTS - FIRST) as u64);
     clients.extend(more);
     println!(
         "{} more clients connected in {:.1} s: {of_server} bytes each in the server, {of_client} in the clients' process",

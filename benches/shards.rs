@@ -19,7 +19,12 @@ use quorate::recipes::{Shard, Shards};
 use quorate::{Client, Server};
 use tokio::task::JoinHandle;
 
-const ROUNDS: usize = 5;
+/// `cargo test` also runs this bench, in a debug build, as a short smoke test.
+const IS_SMOKE_TEST: bool = cfg!(debug_assertions);
+const ROUNDS: usize = if IS_SMOKE_TEST { 1 } else { 5 };
+/// How many shards `rebalance` spreads, and over how many members.
+const SHARDS: u32 = if IS_SMOKE_TEST { 100 } else { 10_000 };
+const MEMBERS: usize = if IS_SMOKE_TEST { 4 } else { 100 };
 
 /// Who works on which shard.
 #[derive(Default)]
@@ -125,16 +130,16 @@ async fn rolling_restart(dir: &Path, addresses: &[String], mut servers: Vec<Serv
 
 async fn rebalance(servers: &[Server]) {
     let (board, mut members) = (Arc::<Mutex<Board>>::default(), Vec::new());
-    for wanted in [50, 100, 101, 100] {
+    for wanted in [MEMBERS / 2, MEMBERS, MEMBERS + 1, MEMBERS] {
         let (began, moves) = (Instant::now(), board.lock().moves);
         while members.len() < wanted {
             let client = servers[members.len() % 3].client().expect("valid options");
-            members.push(Member::start(client, "/many", 10_000, members.len(), &board));
+            members.push(Member::start(client, "/many", SHARDS, members.len(), &board));
         }
         join_all(members.drain(wanted..).map(Member::stop)).await;
-        balanced(&board, 10_000, wanted).await;
+        balanced(&board, SHARDS, wanted).await;
         let moves = board.lock().moves - moves;
-        println!("10,000 shards, to {wanted} members: {:.2?}, {moves} moves", began.elapsed());
+        println!("{SHARDS} shards, to {wanted} members: {:.2?}, {moves} moves", began.elapsed());
     }
 }
 
