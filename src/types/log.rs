@@ -204,3 +204,34 @@ pub enum Lane {
     /// Proposals, snapshots and everything else.
     Bulk,
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::types::{ServerId, VoterList};
+
+    #[test]
+    fn voter_whose_log_or_current_epoch_is_beyond_its_accepted_epoch_may_have_lost_data() {
+        let (earlier, epoch) = (Epoch::new(1), Epoch::new(2));
+        let voters = VoterList::equal([1, 2, 3].map(ServerId::new));
+        let entry =
+            LogEntry { zxid: Zxid::new(epoch, 1), leadership: LeadershipId::new(1), payload: Bytes::new() };
+        let intact = Recovered {
+            accepted_epoch: epoch,
+            current_epoch: epoch,
+            membership: Membership { voters, ..Membership::default() },
+            committed: Zxid::ZERO,
+            snapshot: None,
+            log_start: Zxid::ZERO,
+            epoch_ends: Vec::new(),
+            log: vec![entry],
+            disk_state: DiskState::Intact,
+        };
+        assert_eq!(intact.possible_loss(), None);
+
+        let later_log = Recovered { accepted_epoch: earlier, current_epoch: earlier, ..intact.clone() };
+        assert!(later_log.possible_loss().is_some());
+        let later_current_epoch = Recovered { accepted_epoch: earlier, log: Vec::new(), ..intact };
+        assert!(later_current_epoch.possible_loss().is_some());
+    }
+}
