@@ -1,4 +1,4 @@
-//! Worlds that are steered into situations which random faults hardly ever produce. Each of them finds a mutant.
+//! Worlds that are steered into situations which random faults hardly ever produce.
 //!
 //! A server whose clock almost stands still never times out. It keeps its role while the others move on.
 
