@@ -53,6 +53,8 @@ pub(super) struct Machine {
     /// The number of its host.
     pub(super) number: u64,
     pub(super) interface: Arc<Interface>,
+    /// The interface, as seen through the host's gateway.
+    pub(super) network: Arc<dyn StreamNetwork>,
     pub(super) clock: SimClock,
     pub(super) disks: Arc<Disks>,
     pub(super) files: StorageConfig,
@@ -89,7 +91,7 @@ impl Platform for Machine {
     }
 
     fn network(&self) -> Arc<dyn StreamNetwork> {
-        Arc::clone(&self.interface) as _
+        Arc::clone(&self.network)
     }
 
     fn listen(&self, address: SocketAddr) -> Result<Incoming, TransportError> {

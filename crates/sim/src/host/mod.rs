@@ -24,6 +24,7 @@ use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 
+use quorate::hooks::StreamNetwork;
 use quorate::peer::{Role, Status};
 use quorate::types::ClusterId;
 
@@ -108,6 +109,9 @@ impl Hosts {
 
 type Main = dyn Fn(IpAddr) -> BoxFuture<'static, Result<(), String>> + Send + Sync;
 
+/// A wrapper around the network in which a process looks up names and opens connections.
+type Gateway = dyn Fn(Arc<dyn StreamNetwork>) -> Arc<dyn StreamNetwork> + Send + Sync;
+
 /// A machine of a [`World`] with one process, from [`World::host`]. A clone is another handle to the same host.
 ///
 /// Its faults have the same names as those of a [`SimServer`](crate::SimServer).
@@ -118,6 +122,7 @@ pub struct Host {
     /// The number of its [`Process`](crate::Process).
     number: u64,
     main: Arc<Main>,
+    gateway: Arc<Gateway>,
     clock: SimClock,
     disks: Arc<Disks>,
     sigterm: Arc<Sigterm>,
@@ -159,6 +164,20 @@ impl World {
         F: Future<Output = Result<(), E>> + Send + 'static,
         E: fmt::Display,
     {
+        self.host_behind(name, Arc::new(|network| network), main)
+    }
+
+    /// Like [`host`](Self::host), for a host whose lookups and outgoing connections pass through `gateway`.
+    pub(crate) fn host_behind<F, E>(
+        &self,
+        name: &str,
+        gateway: Arc<Gateway>,
+        main: impl Fn(IpAddr) -> F + Send + Sync + 'static,
+    ) -> Host
+    where
+        F: Future<Output = Result<(), E>> + Send + 'static,
+        E: fmt::Display,
+    {
         let main = Arc::new(move |ip| main(ip).map(|ended| ended.map_err(|error| error.to_string())).boxed());
         let (world, number, clock) = (self.clone(), self.process().number(), self.clock());
         let host = Host {
@@ -166,6 +185,7 @@ impl World {
             name: name.into(),
             number,
             main,
+            gateway,
             clock,
             disks: Arc::default(),
             sigterm: Arc::default(),
@@ -228,14 +248,15 @@ impl Host {
         self.crash();
         self.world.inner().chaos.lock().stopping.remove(&self.actor());
         let (world, hosts) = (&self.world, &self.world.inner().hosts);
-        let interface = hosts.network.attach(world, self.number, &self.name);
+        let interface = Arc::new(hosts.network.attach(world, self.number, &self.name));
         let ip = interface.ip();
         *self.ip.lock() = Some(ip);
         self.note("start");
         let pump = interface.pump();
         let machine = Machine {
             number: self.number,
-            interface: Arc::new(interface),
+            network: (self.gateway)(Arc::clone(&interface) as _),
+            interface,
             clock: self.clock.clone(),
             disks: Arc::clone(&self.disks),
             files: world.inner().config.files,

@@ -159,6 +159,12 @@ impl State {
         self.processes.get_mut(*self.owners.get(&ip)?)
     }
 
+    /// Returns whether no partition separates two hosts.
+    fn are_connected(&self, one: u64, other: u64) -> bool {
+        let cuts = [(one, None), (other, None), (one, Some(other)), (other, Some(one))];
+        one == other || !cuts.iter().any(|cut| self.cuts.contains(cut))
+    }
+
     fn record_contact(&mut self, processes: [usize; 2]) {
         if let [Some(one), Some(other)] = processes.map(|process| self.processes.get(process))
             && one.host != other.host
@@ -220,8 +226,7 @@ impl Route {
             state.processes.get(end).filter(|process| !process.is_silent).map(|process| process.host)
         };
         let [Some(one), Some(other)] = self.ends.map(host) else { return false };
-        let cuts = [(one, None), (other, None), (one, Some(other)), (other, Some(one))];
-        let is_open = one == other || !cuts.iter().any(|cut| state.cuts.contains(cut));
+        let is_open = state.are_connected(one, other);
         if !is_open {
             state.held_up.push(waker.clone());
         }
