@@ -122,6 +122,13 @@ points! {
     HungHostLosesSession = "a session expires while its host hangs and its server serves",
     UploadDrained = "`drain_layer` keeps a stopping service available for an open request",
     ShardSavedInStopOfAll = "all replicas stop together, and one saves a shard after another has drained",
+    WorkerHoldsLock = "a remote worker acquires its lock",
+    WorkerReconnects = "a remote worker keeps its lock while it reconnects",
+    WorkerReconnectsWithoutDns = "a remote worker keeps its lock while it reconnects during a DNS outage",
+    WorkerOutlastsBacklog = "a remote worker keeps its lock while reads saturate its link for a whole lease",
+    RivalTakesLock = "a rival acquires the lock of a remote worker",
+    WorkerLacksQuorum = "a remote worker loses its lock after the quorum was unavailable for too long",
+    WorkerLacksAddress = "a remote worker loses its lock after none of its addresses led to the quorum for too long",
 }
 
 impl CoveragePoint {
@@ -146,6 +153,13 @@ impl CoveragePoint {
                 | Self::HungHostLosesSession
                 | Self::UploadDrained
                 | Self::ShardSavedInStopOfAll
+                | Self::WorkerHoldsLock
+                | Self::WorkerReconnects
+                | Self::WorkerReconnectsWithoutDns
+                | Self::WorkerOutlastsBacklog
+                | Self::RivalTakesLock
+                | Self::WorkerLacksQuorum
+                | Self::WorkerLacksAddress
         )
     }
 
@@ -167,6 +181,8 @@ impl CoveragePoint {
                 | Self::QuorumSplitByHistories
                 | Self::MemberHasOtherData
                 | Self::CopyRunsBesideOriginal
+                | Self::WorkerLacksQuorum
+                | Self::WorkerLacksAddress
         )
     }
 }

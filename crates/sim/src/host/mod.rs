@@ -13,7 +13,7 @@ mod runtime;
 mod sigterm;
 mod watcher;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::future::Future;
 use std::net::IpAddr;
@@ -26,7 +26,7 @@ use parking_lot::Mutex;
 
 use quorate::hooks::StreamNetwork;
 use quorate::peer::{Role, Status};
-use quorate::types::ClusterId;
+use quorate::types::{ClusterId, Time};
 
 use self::checks::AllChecks;
 use self::clients_runtime::ClientsRuntime;
@@ -80,6 +80,11 @@ impl Hosts {
     /// Sets the conditions. Call it before the first host starts.
     pub(crate) fn set_conditions(&self, conditions: Conditions) {
         self.network.set_conditions(conditions);
+    }
+
+    /// Returns the addresses that the name service has for `name`.
+    pub(crate) fn addresses_of(&self, name: &str, now: Time) -> BTreeSet<IpAddr> {
+        self.network.addresses_of(name, now)
     }
 
     /// Returns the checks of the ensemble with this id, if one of its servers has started.
@@ -363,6 +368,16 @@ impl Host {
     pub(crate) fn observe(&self, server: Starting<'_>) -> Option<Arc<dyn quorate::node::Monitor>> {
         let disk = server.dir.map(|dir| self.disk(dir));
         HostWatcher::new(&self.world, self.actor(), &self.name).observe(server, disk)
+    }
+
+    /// Returns the address of the process while it runs.
+    pub(crate) fn ip(&self) -> Option<IpAddr> {
+        *self.ip.lock()
+    }
+
+    /// Returns whether no partition separates this host from `other`.
+    pub(crate) fn reaches(&self, other: &Self) -> bool {
+        self.world.inner().hosts.network.are_connected(self.number, other.number)
     }
 
     /// Returns whether the process has a future of `shutdown_signal`.

@@ -141,6 +141,15 @@ impl HostNetwork {
         self.0.lock().contacts.range((host, 0)..=(host, u64::MAX)).map(|(_, other)| *other).collect()
     }
 
+    /// Returns the addresses that the name service has for `name`.
+    pub(super) fn addresses_of(&self, name: &str, now: Time) -> BTreeSet<IpAddr> {
+        self.0.lock().addresses_of(name, now)
+    }
+
+    pub(super) fn are_connected(&self, one: u64, other: u64) -> bool {
+        self.0.lock().are_connected(one, other)
+    }
+
     pub(super) fn cut(&self, host: u64, from: Option<u64>) {
         self.0.lock().cuts.insert((host, from));
     }

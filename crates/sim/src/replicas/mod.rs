@@ -5,6 +5,8 @@
 //!
 //! In some worlds, each replica runs a *whole service* in a `ServiceHandle`, with shards, a job and requests. Every fifth
 //! seed adds [more work and a further step](setup::Extra).
+//!
+//! On request, a world has [remote workers](workers) instead, which must keep their locks.
 
 mod clients;
 mod demands;
@@ -19,6 +21,7 @@ mod service;
 mod setup;
 #[cfg(feature = "axum-no-provider")]
 mod uploads;
+mod workers;
 
 use std::pin::pin;
 
@@ -29,18 +32,23 @@ use quorate::types::SeededRng;
 use self::operator::Operator;
 use self::service::Service;
 use self::setup::WorldSetup;
+use self::workers::Workers;
 use crate::{Swarm, SwarmReport, World, WorldConfig};
 
 /// The end of a service's story, because an exemption applies. The exemption is recorded as a coverage point.
 struct Excused;
 
 impl Swarm {
-    /// Runs the world of replicas with seeds that this seed draws. Of the swarm's fields, only `keep` applies. Requires the
-    /// feature `tokio`. Without the feature `axum`, no server is in an HTTP port, so some seeds run differently.
+    /// Runs the world of replicas with seeds that this seed draws. Requires the feature `tokio`. Without the
+    /// feature `axum`, no server is in an HTTP port, so some seeds run differently.
+    ///
+    /// Of the swarm's fields, only `keep` and `remote_clients` apply. The latter adds remote workers that must keep their locks.
     #[must_use]
     pub fn run_replicas(&self, seed: u64) -> SwarmReport {
         let mut setup = WorldSetup::draw(&mut SeededRng::seed_from_u64(seed ^ 0x5265_706c_6963_6173));
-        if seed.is_multiple_of(5) {
+        if self.remote_clients {
+            setup.add_workers(&mut SeededRng::seed_from_u64(seed ^ 0x576f_726b_6572_7300));
+        } else if seed.is_multiple_of(5) {
             setup.add_extra();
         }
         let world = World::with(seed, WorldConfig { keep: self.keep, ..setup.config.clone() });
@@ -59,8 +67,11 @@ impl Swarm {
 /// Runs the story of one service.
 async fn operate(service: &Service) {
     service.note("setup", || format!("{:?} {:?}", service.setup, service.conditions));
-    let (second, story) = (pin!(service.second_ensemble()), pin!(Operator::new(service).work()));
-    match select(second, story).await {
+    let workers = Workers::start(service);
+    let (second, story) = (pin!(service.second_ensemble()), pin!(Operator::new(service).work(&workers)));
+    let ended = select(second, story).await;
+    workers.stop();
+    match ended {
         Either::Left(_) => demands::both_ensembles_report(service).await,
         Either::Right((Ok(()) | Err(Excused), _)) => {}
     }

@@ -2,6 +2,7 @@
 
 mod extras;
 mod mishaps;
+mod worker_faults;
 
 use std::pin::pin;
 use std::time::Duration;
@@ -14,6 +15,7 @@ use super::program::add_replica;
 use super::replica::Order;
 use super::service::{DIR, Service, State};
 use super::setup::{Extra, below, millis, pick, seconds, up_to};
+use super::workers::Workers;
 use super::{Excused, demands, faults};
 use crate::deployment::Deployment as _;
 use crate::deployment::faults::{crash, crash_loop};
@@ -37,7 +39,7 @@ impl<'a> Operator<'a> {
         Self { service, rng: service.world.fork_rng() }
     }
 
-    pub(super) async fn work(mut self) -> Result<(), Excused> {
+    pub(super) async fn work(mut self, workers: &Workers) -> Result<(), Excused> {
         let (service, setup) = (self.service, &self.service.setup);
         if setup.is_calm {
             self.deploy().await?;
@@ -47,6 +49,11 @@ impl<'a> Operator<'a> {
         self.demand_health().await?;
         if setup.is_calm && setup.has_crash_loops {
             self.outlast_a_crash_loop().await?;
+        }
+        if !setup.workers.is_empty() {
+            demands::writes_are_kept(service).await;
+            self.disturb_workers(workers).await;
+            return Ok(());
         }
         let can_clone = setup.is_calm && setup.has_disks && !setup.uses_host_names;
         if can_clone && (self.rng.chance(1, 6) || setup.ends_previous_session) {
@@ -79,6 +86,7 @@ impl<'a> Operator<'a> {
             } else if service.lock().foundings.serving().is_none() || self.rng.chance(3, 4) {
                 service.within(READY_TIME, State::is_ready).await;
             }
+            self.await_workers(seconds(4)).await;
             self.sleep_up_to(seconds(3)).await;
             if service.lock().foundings.serving().is_some() {
                 self.step().await;

@@ -25,7 +25,13 @@ use super::{clients, demands, foundings, handlers};
 use crate::CoveragePoint;
 use crate::deployment::tally::{self, Tally};
 
-const PORT: u16 = 7100;
+/// The port of the servers, which also accepts workers with a secret.
+pub(super) const PORT: u16 = 7100;
+
+/// The port for remote clients without a secret.
+pub(super) const CLIENT_PORT: u16 = 2181;
+
+pub(super) const SECRET: [u8; 32] = [7; 32];
 
 /// How often a replica that was ready is asked again.
 const SLOW_PROBE_PERIOD: Duration = Duration::from_secs(2);
@@ -83,8 +89,11 @@ impl Program {
         if let Some(zone) = self.service.zone_of(self.index) {
             builder = builder.zone(format!("zone-{zone}"));
         }
+        if setup.has_client_port {
+            builder = builder.open_clients(format!("0.0.0.0:{CLIENT_PORT}"));
+        }
         if setup.uses_tls {
-            builder.secret([7; 32])
+            builder.secret(SECRET)
         } else {
             builder.security(Security::InsecureTrustedNetwork)
         }
@@ -250,6 +259,8 @@ impl Monitor for Program {
         let begins_to_serve = self.with(|replica| {
             let leads = status.serving && status.role == Role::Leading && status.next_members.is_none();
             replica.process.leads = leads.then(|| (status.epoch, Arc::clone(&status.members)));
+            let leader = status.leader.filter(|_| status.serving);
+            replica.process.serves_under = leader.map(|leader| (leader, Arc::clone(&status.members)));
             replica.is_restored &= !status.serving;
             let since = replica.process.serving_since;
             replica.process.serving_since = status.serving.then(|| since.unwrap_or(now));

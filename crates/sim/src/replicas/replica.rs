@@ -51,6 +51,8 @@ pub(super) struct Process {
     pub(super) serving_since: Option<Time>,
     /// The epoch and the members, while its server leads and no change of members is in progress.
     pub(super) leads: Option<(Epoch, Arc<Ensemble>)>,
+    /// The leader and the members that its server knows, while it serves.
+    pub(super) serves_under: Option<(ServerId, Arc<Ensemble>)>,
     pub(super) is_ready: bool,
     /// Its service, if it runs a whole one.
     pub(super) handle: ServiceHandle<Router>,

@@ -60,6 +60,8 @@ pub(super) struct State {
     /// Whether a replica was cloned.
     pub(super) has_clone: bool,
     pub(super) clients_rest: bool,
+    /// The numbers of the remote workers that hold their locks.
+    pub(super) holding_workers: BTreeSet<usize>,
     /// When a process was last killed or disturbed, or has failed.
     pub(super) last_mishap: Option<Time>,
     /// Whether a planned change is in progress that must fail no request.

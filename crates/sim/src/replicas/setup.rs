@@ -5,12 +5,16 @@ use std::time::Duration;
 use quorate::peer::Limits;
 use quorate::types::SeededRng;
 
+use super::workers::Profile;
 use crate::disk::DiskLoss;
 use crate::host::{Addresses, Conditions};
 use crate::{Latency, StorageConfig, WorldConfig};
 
 /// The number of replicas in a large service.
 const FLEET: usize = 20;
+
+/// The number of remote workers in a world that has any.
+const WORKERS: usize = 4;
 
 pub(super) struct WorldSetup {
     pub(super) config: WorldConfig,
@@ -62,6 +66,9 @@ pub(super) struct Setup {
     pub(super) ends_previous_session: bool,
     pub(super) has_crash_loops: bool,
     pub(super) extra: Option<Extra>,
+    /// Whether each replica has a port for remote clients without a secret.
+    pub(super) has_client_port: bool,
+    pub(super) workers: Vec<Profile>,
 }
 
 /// What only a share of the worlds has, because it makes them slower.
@@ -134,6 +141,33 @@ impl WorldSetup {
             self.conditions.has_clients_runtime = !setup.is_whole;
         }
     }
+
+    /// Gives the first service remote workers. Removes what costs much CPU time and makes no difference to them.
+    pub(super) fn add_workers(&mut self, rng: &mut SeededRng) {
+        let uses_tls = rng.chance(1, 4);
+        for setup in &mut self.services {
+            setup.uses_tls = uses_tls;
+            setup.has_client_port = !uses_tls;
+            setup.is_whole = false;
+            setup.is_web_service = false;
+            setup.ends_previous_session = false;
+            setup.uses_recipes = false;
+            setup.has_random_clients = false;
+            setup.steps = setup.steps.min(if setup.is_calm { 1 } else { 2 });
+        }
+        self.conditions.tick = millis(50);
+        // A client cannot recognise a fresh DNS answer that leads to the neighbour, so there the records do not lag.
+        let may_lag = self.services.len() == 1;
+        self.conditions.name_lag = millis(if may_lag { pick(rng, [0, 200, 2_000]) } else { 0 });
+        if let Some(setup) = self.services.first_mut() {
+            // Most faults of a single voter only excuse the workers.
+            if setup.voters == 1 && rng.chance(3, 4) {
+                setup.voters = 3;
+            }
+            setup.replicas = setup.replicas.clamp(setup.voters, setup.voters + 1);
+            setup.workers = (0..WORKERS).map(|_| Profile::draw(rng)).collect();
+        }
+    }
 }
 
 impl Setup {
@@ -168,6 +202,8 @@ impl Setup {
             ends_previous_session: false,
             has_crash_loops: false,
             extra: None,
+            has_client_port: false,
+            workers: Vec::new(),
         }
     }
 

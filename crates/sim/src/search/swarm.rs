@@ -43,6 +43,7 @@ pub struct Swarm {
     /// Which events of the trace are kept.
     pub keep: KeptEvents,
     /// Whether the clients connect as if they ran outside the server processes; see [`WorldConfig::remote_clients`].
+    /// In [`run_replicas`](Self::run_replicas), whether the world has remote workers.
     #[cfg(feature = "tokio-no-provider")]
     pub remote_clients: bool,
 }

@@ -1,0 +1,67 @@
+//! What a seed draws for one worker. Every value is within the conditions under which a worker must keep its lock.
+
+use std::time::Duration;
+
+use quorate::types::SeededRng;
+
+use super::super::setup::{millis, pick, seconds};
+
+/// How a worker is connected, and what it does.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::replicas) struct Profile {
+    pub(super) entry: Entry,
+    /// How long a load balancer keeps a backend that fails its health checks.
+    pub(super) eviction_delay: Duration,
+    /// What happens to lookups during a DNS outage, if the worker has such outages.
+    pub(super) dns_fault: Option<DnsFault>,
+    pub(super) round_trip: Duration,
+    /// The bandwidth of its link in each direction.
+    pub(super) mbit_per_second: u32,
+    pub(super) reads: Option<Reads>,
+}
+
+/// How a worker finds the replicas.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Entry {
+    /// The name of each replica that existed when the worker started.
+    List,
+    /// One name that resolves to all replicas.
+    OneName,
+    /// One IP address that leads each connection to some replica, like a ClusterIP Service of Kubernetes.
+    VirtualIp,
+    /// The name of a proxy, which accepts a connection before it has reached a replica.
+    Proxy,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(super) enum DnsFault {
+    /// Each lookup takes this long.
+    Late(Duration),
+    Failing,
+}
+
+/// A pipeline of reads of one node.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Reads {
+    /// The size of the node, in bytes.
+    pub(super) node_len: u32,
+    /// How many reads are in flight.
+    pub(super) depth: u32,
+}
+
+impl Profile {
+    pub(in crate::replicas) fn draw(rng: &mut SeededRng) -> Self {
+        let late = DnsFault::Late(seconds(pick(rng, [1, 5, 5, 10])));
+        Self {
+            entry: pick(rng, [Entry::List, Entry::OneName, Entry::VirtualIp, Entry::Proxy]),
+            eviction_delay: seconds(pick(rng, [2, 10, 40])),
+            dns_fault: pick(rng, [None, None, Some(late), Some(DnsFault::Failing)]),
+            round_trip: millis(pick(rng, [1, 20, 100])),
+            mbit_per_second: pick(rng, [8, 8, 30, 1_000]),
+            reads: rng.chance(1, 4).then(|| Reads {
+                node_len: pick(rng, [1_000, 30_000, 100_000, 100_000]),
+                depth: pick(rng, [16, 64, 128]),
+            }),
+        }
+    }
+}

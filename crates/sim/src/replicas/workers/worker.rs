@@ -1,0 +1,117 @@
+//! What the world knows about one worker: how it is connected, and which outages it has had.
+
+use std::convert::Infallible;
+use std::sync::Arc;
+
+use futures::FutureExt as _;
+use parking_lot::Mutex;
+
+use quorate::hooks::StreamNetwork;
+use quorate::recipes::Loss;
+
+use super::super::service::Service;
+use super::balancer::Balancer;
+use super::gateway::Gateway;
+use super::link::Link;
+use super::outages::{Obstacle, Outages};
+use super::profile::Profile;
+use super::resolver::Resolver;
+use crate::checks::Holders;
+use crate::{CoveragePoint, Host};
+
+pub(super) struct Worker {
+    pub(super) service: Service,
+    pub(super) profile: Profile,
+    pub(super) lock: WorkerLock,
+    pub(super) resolver: Resolver,
+    pub(super) balancer: Balancer,
+    pub(super) link: Arc<Link>,
+    outages: Mutex<Outages>,
+}
+
+/// The lock of one worker, with the checks of its holders.
+#[derive(Clone)]
+pub(super) struct WorkerLock {
+    /// The number of the worker.
+    pub(super) worker: usize,
+    pub(super) holders: Holders,
+}
+
+impl Worker {
+    /// Starts a worker on a new host.
+    pub(super) fn start(service: &Service, number: usize, profile: Profile) -> (Arc<Self>, Host) {
+        let world = &service.world;
+        let holders = Holders::new(world.inner().checker().clone(), world.inner().executor().clone());
+        let worker = Arc::new(Self {
+            service: service.clone(),
+            profile,
+            lock: WorkerLock { worker: number, holders },
+            resolver: Resolver::new(world),
+            balancer: Balancer::new(service, profile.eviction_delay),
+            link: Arc::new(Link::new(world, profile)),
+            outages: Mutex::default(),
+        });
+        let (for_gateway, for_main) = (Arc::clone(&worker), Arc::clone(&worker));
+        let gateway = move |network| -> Arc<dyn StreamNetwork> {
+            Arc::new(Gateway { worker: Arc::clone(&for_gateway), network })
+        };
+        let main = move |_| Arc::clone(&for_main).run().map(Ok::<(), Infallible>);
+        (worker, world.host_behind(&format!("worker-{number}"), Arc::new(gateway), main))
+    }
+
+    /// Records whether the worker on `host` has a way to one of the `available` hosts.
+    pub(super) fn observe(&self, host: &Host, available: &[Host]) {
+        self.balancer.check_health(host);
+        let mut addresses = self.resolver.knowable_addresses();
+        if addresses.iter().copied().any(Balancer::is_at) {
+            addresses.extend(self.balancer.backends());
+        }
+        let reached: Vec<_> = available.iter().filter(|it| host.reaches(it)).filter_map(Host::ip).collect();
+        let obstacle = if available.is_empty() {
+            Some(Obstacle::NoQuorum)
+        } else if reached.is_empty() {
+            Some(Obstacle::Isolated)
+        } else if !reached.iter().any(|ip| addresses.contains(ip)) {
+            Some(Obstacle::NoAddress)
+        } else {
+            None
+        };
+        self.outages.lock().record(self.service.world.now(), obstacle);
+    }
+
+    pub(super) fn note(&self, event: impl FnOnce() -> String) {
+        self.service.note("worker", || format!("{} {}", self.lock.worker, event()));
+    }
+
+    /// Fails the world, unless an outage excuses the loss of the lock.
+    pub(super) fn judge(&self, loss: Loss) {
+        let (total, excuse) = {
+            let outages = self.outages.lock();
+            (outages.total(), outages.excuse())
+        };
+        self.note(|| format!("loses its lock after outages of {total:?}: {excuse:?}"));
+        match (loss, excuse) {
+            (Loss::Session, Some(Obstacle::Isolated)) => {}
+            (Loss::Session, Some(Obstacle::NoQuorum)) => self.cover(CoveragePoint::WorkerLacksQuorum),
+            (Loss::Session, Some(Obstacle::NoAddress)) => self.cover(CoveragePoint::WorkerLacksAddress),
+            _ => {
+                let (number, profile) = (self.lock.worker, self.profile);
+                let what = format!(
+                    "worker {number} lost its lock ({loss:?}), although it had a way to the quorum for all but \
+                     {total:?} of its lease; {profile:?}"
+                );
+                self.service.violated("WorkerKeepsLock", &what);
+            }
+        }
+    }
+
+    pub(super) fn cover(&self, point: CoveragePoint) {
+        self.service.world.inner().coverage.sometimes(point);
+    }
+}
+
+impl WorkerLock {
+    pub(super) fn path(&self) -> String {
+        format!("/worker-lock-{}", self.worker)
+    }
+}
