@@ -10,6 +10,7 @@ mod replays;
 mod story;
 mod totals;
 mod units;
+mod workers;
 
 use std::io::{IsTerminal as _, Write as _};
 use std::process::ExitCode;
@@ -146,8 +147,9 @@ fn write_evidence(options: &Options, case: &Case, report: &SwarmReport, failed: 
     let evidence = &options.evidence;
     let diverged = matches!(report.failure, Some(Failure::Diverged { .. }));
     if let Some((mode, _)) = options.story() {
-        let again =
-            evidence::of_story(mode, case.seed, if diverged { "--seeds 1 --twice" } else { "--print" });
+        let remote = if options.remote { "--remote " } else { "" };
+        let flags = if diverged { "--seeds 1 --twice" } else { "--print" };
+        let again = evidence::of_story(mode, case.seed, &format!("{remote}{flags}"));
         return report.failure.iter().for_each(|_| println!("  again:  {again}"));
     }
     let (name, again) = match &options.plan {

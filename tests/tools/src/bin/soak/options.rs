@@ -68,7 +68,7 @@ pub struct Options {
     /// How long faults are injected in each world, in virtual time (default: 8; 5 in liveness mode)
     #[arg(long = "span", value_name = "SECONDS", value_parser = seconds)]
     pub fault_duration: Option<Duration>,
-    /// Connect the clients as remote clients, not in-process
+    /// Connect the clients as remote clients, not in-process; with --mode replicas, add remote workers that must keep their locks
     #[arg(long)]
     pub remote: bool,
     /// Print a line for every seed
@@ -97,11 +97,13 @@ impl Options {
     /// Parses the command line, and sets the defaults that depend on other flags. Exits with 2 if the flags are wrong.
     pub fn from_command_line() -> Self {
         let mut options = Self::parse();
+        let has_remote_clients = options.remote && !options.has_workers();
         let needs_case =
-            options.trace || options.remote || options.plan.is_some() || options.stress.is_some();
+            options.trace || has_remote_clients || options.plan.is_some() || options.stress.is_some();
         if let Some((name, _)) = options.story().filter(|_| needs_case || options.fault_duration.is_some()) {
+            let remote = if matches!(options.worlds, Worlds::Replicas) { "" } else { " --remote," };
             let message =
-                format!("--mode {name} goes with none of --trace, --remote, --plan, --stress and --span");
+                format!("--mode {name} goes with none of --trace,{remote} --plan, --stress and --span");
             Self::command().error(ErrorKind::ArgumentConflict, message).exit();
         }
         if options.seeds.is_none() && options.limit.is_none() {
@@ -120,6 +122,11 @@ impl Options {
             Worlds::Liveness => Mode::Liveness,
             _ => Mode::Safety,
         }
+    }
+
+    /// Returns whether the worlds have remote workers.
+    pub fn has_workers(&self) -> bool {
+        self.remote && matches!(self.worlds, Worlds::Replicas)
     }
 
     /// Returns the kind of the worlds, if they have no cases.

@@ -6,6 +6,7 @@ use std::time::Duration;
 use quorate_sim::{CoveragePoint, SwarmReport};
 
 use super::options::Options;
+use super::workers::WorkerTotals;
 
 /// The sums over all worlds of a run.
 #[derive(Default)]
@@ -27,6 +28,7 @@ pub struct Totals {
     points: BTreeMap<CoveragePoint, u64>,
     /// For each exemption: the seeds of the worlds that it excused.
     excused: BTreeMap<CoveragePoint, Vec<u64>>,
+    workers: WorkerTotals,
     /// How many frames were lost, duplicated and reordered.
     frames: [u64; 3],
     /// The seeds that failed.
@@ -38,6 +40,7 @@ impl Totals {
     pub fn add(&mut self, report: &SwarmReport) {
         let counters = &report.counters;
         self.seeds += 1;
+        self.workers.add(report);
         self.virtual_time += report.virtual_time;
         self.idle += counters.executor.idle;
         self.operations += counters.oracle.reads + counters.oracle.writes;
@@ -158,6 +161,9 @@ impl Totals {
             let share = 100.0 * seeds.len() as f64 / self.seeds.max(1) as f64;
             format!("  {:>10} {share:>5.1} %  {point} {:?}", seeds.len(), seeds.get(..3).unwrap_or(seeds))
         }));
+        if options.has_workers() {
+            lines.extend(self.workers.lines(self.seeds));
+        }
         lines.push(format!("failed: {} {:?}", self.failed.len(), self.failed));
         lines.join("\n")
     }
