@@ -90,6 +90,16 @@ impl<T> Receiver<T> {
         wake(state);
         Poll::Ready(item)
     }
+
+    /// Removes the first waiting item that is wanted. The others keep their order.
+    #[cfg(feature = "tokio-no-provider")]
+    pub(super) fn take_first(&mut self, is_wanted: impl FnMut(&T) -> bool) -> Option<T> {
+        let mut state = self.0.lock();
+        let place = state.items.iter().position(is_wanted)?;
+        let item = state.items.remove(place);
+        wake(state);
+        item
+    }
 }
 
 impl<T> Drop for Sender<T> {

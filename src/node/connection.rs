@@ -277,6 +277,24 @@ impl Deliveries {
         self.unsent.poll_cut_off(context)
     }
 
+    /// Takes a waiting reply with one of these tags out of the queue, ahead of the deliveries before it.
+    #[cfg(feature = "tokio-no-provider")]
+    pub(crate) fn take_reply(&mut self, tags: &[u64]) -> Option<crate::peer::Reply> {
+        if tags.is_empty() || self.unsent.is_cut_off() {
+            return None;
+        }
+        let is_wanted = |(_, queued): &(usize, Queued)| match queued {
+            Queued::Delivery(Delivery::Reply(reply)) => tags.contains(&reply.tag),
+            _ => false,
+        };
+        let (size, Queued::Delivery(Delivery::Reply(reply))) = self.queue.as_mut()?.take_first(is_wanted)?
+        else {
+            return None;
+        };
+        self.unsent.remove(size);
+        Some(reply)
+    }
+
     fn next_event(&mut self) -> Option<WatchEvent> {
         let (events, returned) = self.events.as_mut()?;
         let event = events.get(*returned).cloned();

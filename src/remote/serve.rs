@@ -20,11 +20,11 @@ use super::{ClientTls, ServeError, receive_greeting};
 use crate::codec;
 use crate::load::limits::REMOTE_DECODING;
 use crate::node::{Deliveries, Delivery, Node, Requests};
-use crate::peer::{CloseReason, Connected, Request};
+use crate::peer::{CloseReason, Connected, Reply, Request};
 use crate::transport::links::frames::{FrameReader, Stream};
 use crate::transport::links::{self, Incoming, LinkError};
 use crate::transport::streams;
-use crate::types::{ErrorCode, Identity, items};
+use crate::types::{ErrorCode, Identity, Zxid, items};
 
 /// The maximum size of a request in bytes. A server has to keep a request in memory until all of it has arrived.
 pub(super) const MAX_REQUEST_LEN: usize = (1 << 20) + (64 << 10);
@@ -230,6 +230,7 @@ impl RemoteClients {
         };
         // Replace the identities that the client claims with those that its connection proves.
         request.identities = identities;
+        let last_seen = request.last_seen;
         let Ok(connection) = self.node.open(request) else {
             write.write_all(&encode(&Delivery::Closed(CloseReason::NotServing))?).await?;
             return Ok(write.flush().await?);
@@ -240,7 +241,7 @@ impl RemoteClients {
         tokio::select! {
             biased;
             ended = self.receive(frames, requests, &unanswered) => ended,
-            ended = send(write, deliveries, &unanswered, opened, count) => ended,
+            ended = send(write, deliveries, &unanswered, last_seen, opened, count) => ended,
         }
     }
 
@@ -379,11 +380,12 @@ impl Unanswered {
     }
 }
 
-/// Sends deliveries to the client until the connection is closed.
+/// Sends deliveries to the client until the connection is closed. `shown` is the largest zxid that the client has seen.
 async fn send(
     mut write: impl AsyncWrite + Unpin,
     mut deliveries: Deliveries,
     unanswered: &Unanswered,
+    mut shown: Zxid,
     opened: impl FnOnce(&Connected),
     mut count: impl FnMut(u64, u64),
 ) -> Result<(), ServeError> {
@@ -392,6 +394,7 @@ async fn send(
     loop {
         let mut next = deliveries.next().await;
         let (mut is_closed, mut replies, mut events) = (false, 0, 0);
+        let shown_before_batch = shown;
         while let Some(mut delivery) = next {
             refuse_if_too_long(&mut delivery);
             match &mut delivery {
@@ -406,6 +409,7 @@ async fn send(
                         reply.result = Err(ErrorCode::ReconfigDisabled.into());
                     }
                     unanswered.remove(reply.tag);
+                    shown = shown.max(reply.zxid);
                     replies += 1;
                 }
                 Delivery::Closed(_) => is_closed = true,
@@ -413,6 +417,14 @@ async fn send(
             }
             batch.extend_from_slice(&encode(&delivery)?);
             next = if batch.len() < BATCH_LEN { deliveries.next().now_or_never().flatten() } else { None };
+        }
+        // A full batch is the start of a backlog, which may take longer to send than the client's lease lasts.
+        if batch.len() >= BATCH_LEN {
+            let heartbeats = take_heartbeats(&mut deliveries, unanswered, shown_before_batch)?;
+            if !heartbeats.is_empty() {
+                replies += heartbeats.len() as u64;
+                batch = Bytes::from([&heartbeats.concat(), &batch[..]].concat()).into();
+            }
         }
         count(replies, events);
         while !batch.is_empty() {
@@ -429,6 +441,23 @@ async fn send(
         if is_closed {
             return wait_for_client(write.shutdown(), write_timeout, &deliveries).await;
         }
+    }
+}
+
+/// Takes the responses to heartbeats out of the backlog, and returns their frames.
+///
+/// The zxid of a reply promises that all watch events up to it have been sent, and a client that reconnects resumes its
+/// watches from there. These responses bypass events, so they repeat `shown`, which promises nothing new.
+fn take_heartbeats(
+    deliveries: &mut Deliveries,
+    unanswered: &Unanswered,
+    shown: Zxid,
+) -> Result<Vec<Bytes>, ServeError> {
+    let mut frames = Vec::new();
+    loop {
+        let Some(reply) = deliveries.take_reply(&unanswered.heartbeats.lock()) else { return Ok(frames) };
+        unanswered.remove(reply.tag);
+        frames.push(encode(&Delivery::Reply(Reply { zxid: shown, ..reply }))?);
     }
 }
 
