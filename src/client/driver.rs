@@ -1,3 +1,4 @@
+use std::collections::BTreeSet;
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -11,12 +12,13 @@ use super::background::Tasks;
 use super::machine::{DriverAction, SessionMachine, error_of};
 use super::members::SentChanges;
 use super::observer::{ClientEvent, Observer};
+use super::servers::{Demand, Dialled, Servers};
 use super::shared::{DirectAccess, Shared};
 use super::watch::Dropped;
 use super::{ClientError, ClientOptions, SessionState};
 
-use crate::node::{Alarm, Clock, Connector, Deliveries, Delivery, OpenError, Requests};
-use crate::peer::CloseReason;
+use crate::node::{Alarm, Clock, Connection, Deliveries, Delivery, OpenError, Requests};
+use crate::peer::{CloseReason, SessionRequest};
 use crate::types::{SeededRng, Time};
 
 /// How many deliveries the driver handles before it sends requests again.
@@ -34,7 +36,7 @@ const TURNS_PER_POLL: usize = 16;
 #[must_use = "a client does nothing unless its driver is spawned"]
 pub struct ClientDriver {
     shared: Arc<Shared>,
-    servers: Vec<Arc<dyn Connector>>,
+    servers: Servers,
     clock: Arc<dyn Clock>,
     options: ClientOptions,
     rng: SeededRng,
@@ -42,13 +44,13 @@ pub struct ClientDriver {
     dropped: UnboundedReceiver<Dropped>,
     tasks: Tasks,
     connection: ConnectionState,
-    /// The index of the server that the client is connected to, or tries next.
+    /// The index of the server that the client is connected to. While it is disconnected, the connector to try next.
     server: usize,
     /// How many connections were refused or lost since a server last accepted the client.
     failures: u32,
-    /// How many servers in a row have refused the client because they lack transactions that the client has seen, or belong to
+    /// The servers that, one after the other, have refused the client because they lack transactions that the client has seen, or belong to
     /// another ensemble.
-    history_refusals: usize,
+    history_refusals: BTreeSet<usize>,
     /// The first such refusal since a server last accepted the client: its time, and the value of `failures`.
     first_history_refusal: Option<(Time, u32)>,
     /// When a server last sent a delivery that was not a refusal.
@@ -87,7 +89,7 @@ enum ConnectionState {
 impl ClientDriver {
     pub(super) fn new(
         shared: Arc<Shared>,
-        servers: Vec<Arc<dyn Connector>>,
+        servers: Servers,
         clock: Arc<dyn Clock>,
         options: ClientOptions,
         session: SessionMachine,
@@ -107,7 +109,7 @@ impl ClientDriver {
             connection: ConnectionState::Disconnected { retry_at: now },
             server: 0,
             failures: 0,
-            history_refusals: 0,
+            history_refusals: BTreeSet::new(),
             first_history_refusal: None,
             last_delivery: now,
             last_heartbeat: now,
@@ -120,14 +122,13 @@ impl ClientDriver {
         }
     }
 
-    /// Replaces the servers to which the client connects. An open connection is kept. If the current server is in the
-    /// new list, it is tried last when that connection fails.
+    /// Replaces the server list of a remote client. An open connection is kept.
     #[cfg(feature = "tokio-no-provider")]
-    pub(crate) fn set_servers(&mut self, servers: Vec<Arc<dyn Connector>>) {
-        let position = |current| servers.iter().position(|server| Arc::ptr_eq(server, current));
-        self.server = self.servers.get(self.server).and_then(position).unwrap_or(0);
-        self.servers = servers;
-        self.history_refusals = 0;
+    pub(crate) fn set_servers(&mut self, addresses: Vec<String>) {
+        if let Servers::Remote(dialler) = &mut self.servers {
+            dialler.set_servers(addresses);
+            self.history_refusals.clear();
+        }
     }
 
     /// Makes a new client continue an existing session. It must not write, because it lacks the numbers of the earlier writes.
@@ -157,6 +158,7 @@ impl ClientDriver {
         self.report_validity();
         any |= self.handle_deliveries(context, now)?;
         any |= self.handle_deadline(now)?;
+        any |= self.dial(context);
         any |= self.send(context);
         self.report_validity();
         self.report_access();
@@ -249,21 +251,23 @@ impl ClientDriver {
             session = ?self.session.id(), server = self.server,
             "a server was restored to an older state, or belongs to another ensemble"
         );
-        let servers = self.history_refusals + 1;
+        let mut refusals = std::mem::take(&mut self.history_refusals);
+        refusals.insert(self.server);
         let (since, failures) = *self.first_history_refusal.get_or_insert((now, self.failures));
         let has_tried_all = self.failures.saturating_sub(failures) as usize >= self.servers.len();
-        if servers >= self.servers.len() || (has_tried_all && now.since(since) >= self.session.timeout()) {
+        let have_all_refused = refusals.len() >= self.servers.len();
+        if have_all_refused || (has_tried_all && now.since(since) >= self.session.timeout()) {
             return Err(SessionEnd { state: self.session.ended(), error: ClientError::OtherHistory });
         }
         self.disconnect(now);
-        self.history_refusals = servers;
+        self.history_refusals = refusals;
         Ok(())
     }
 
     /// Acts on the deadline if it has passed: opens a connection, disconnects from a silent server, sends a heartbeat,
     /// or ends the session.
     fn handle_deadline(&mut self, now: Time) -> Result<bool, SessionEnd> {
-        if now < self.deadline() {
+        if self.deadline().is_none_or(|deadline| now < deadline) {
             return Ok(false);
         }
         if self.local_expiry().is_some_and(|local_expiry| local_expiry <= now) {
@@ -275,7 +279,7 @@ impl ClientDriver {
         }
         let is_silent = self.silence_deadline() <= now;
         match &mut self.connection {
-            ConnectionState::Disconnected { .. } => self.open(now)?,
+            ConnectionState::Disconnected { .. } => self.open_next_connector(now)?,
             ConnectionState::Connected { requests, .. } if !is_silent => {
                 self.last_heartbeat = now;
                 let _sent = requests.send_heartbeat(self.session.heartbeat(now));
@@ -286,15 +290,17 @@ impl ClientDriver {
     }
 
     /// Returns when [`handle_deadline`](Self::handle_deadline) next has something to do.
-    fn deadline(&self) -> Time {
-        let due = match &self.connection {
-            ConnectionState::Disconnected { retry_at } => *retry_at,
-            ConnectionState::Connecting { deadline, .. } => *deadline,
-            ConnectionState::Connected { .. } => {
-                (self.last_heartbeat + self.session.timeout() / 3).min(self.silence_deadline())
+    fn deadline(&self) -> Option<Time> {
+        let due = match (&self.connection, &self.servers) {
+            (ConnectionState::Disconnected { retry_at }, Servers::Connectors(_)) => Some(*retry_at),
+            // The dialler has its own alarm.
+            (ConnectionState::Disconnected { .. }, Servers::Remote(_)) => None,
+            (ConnectionState::Connecting { deadline, .. }, _) => Some(*deadline),
+            (ConnectionState::Connected { .. }, _) => {
+                Some((self.last_heartbeat + self.session.timeout() / 3).min(self.silence_deadline()))
             }
         };
-        self.local_expiry().map_or(due, |local_expiry| local_expiry.min(due))
+        due.into_iter().chain(self.local_expiry()).min()
     }
 
     /// Returns when the client ends the session by itself: four thirds of the session timeout after the last delivery
@@ -322,30 +328,22 @@ impl ClientDriver {
         overdue.max(self.last_delivery + third).min(self.session.lease_end())
     }
 
-    fn open(&mut self, now: Time) -> Result<(), SessionEnd> {
-        let Some(server) = self.servers.get(self.server) else {
+    fn open_next_connector(&mut self, now: Time) -> Result<(), SessionEnd> {
+        let request = self.session_request(now);
+        let Servers::Connectors(connectors) = &mut self.servers else { return Ok(()) };
+        let Some(connector) = connectors.get(self.server) else {
             tracing::warn!(session = ?self.session.id(), "all servers of the client have stopped");
             return Err(SessionEnd { state: SessionState::Closed, error: ClientError::ServersStopped });
         };
-        self.last_heartbeat = now;
-        self.session.record_seen(self.shared.last_seen());
-        let request = self.session.session_request(&self.options.identities, now);
-        match server.open(request) {
-            Ok(connection) => {
-                let (requests, deliveries) = connection.split();
-                self.connection = ConnectionState::Connecting {
-                    requests,
-                    deliveries,
-                    deadline: now + self.connect_timeout(now),
-                };
-            }
+        match connector.open(request) {
+            Ok(connection) => self.set_connecting(connection, now),
             Err(error) => {
                 tracing::debug!(server = self.server, %error, "a server refused the connection");
                 if error == OpenError::PermanentlyStopped {
-                    self.servers.remove(self.server);
+                    connectors.remove(self.server);
                     // The removal has moved the next server to this index. Step back by one, because `disconnect`
                     // advances the index.
-                    self.server = (self.server + self.servers.len()).saturating_sub(1);
+                    self.server = (self.server + connectors.len()).saturating_sub(1);
                 }
                 self.disconnect(now);
             }
@@ -353,17 +351,58 @@ impl ClientDriver {
         Ok(())
     }
 
+    /// Dials while a remote client is disconnected, and requests the session from the first server that answers the
+    /// greeting. Returns whether a dial has completed.
+    fn dial(&mut self, context: &mut Context<'_>) -> bool {
+        let (Servers::Remote(dialler), &ConnectionState::Disconnected { retry_at }) =
+            (&mut self.servers, &self.connection)
+        else {
+            return false;
+        };
+        let demand = Demand {
+            not_before: retry_at,
+            session_timeout: self.session.timeout(),
+            resumes: self.session.id().is_some(),
+        };
+        let Poll::Ready(dialled) = dialler.poll_dial(context, demand) else { return false };
+        let now = self.clock.now().time;
+        match dialled {
+            Dialled::Greeted { server, open } => {
+                self.server = server;
+                let connection = open(self.session_request(now));
+                self.set_connecting(connection, now);
+            }
+            // Overlapping dials may fail in quick succession, and must not keep extending the backoff.
+            Dialled::Failed if now < retry_at => {}
+            Dialled::Failed => self.disconnect(now),
+        }
+        true
+    }
+
+    /// Returns the session request for a new connection. If a server accepts it, the lease counts from `now`.
+    fn session_request(&mut self, now: Time) -> SessionRequest {
+        self.last_heartbeat = now;
+        self.session.record_seen(self.shared.last_seen());
+        self.session.session_request(&self.options.identities, now)
+    }
+
+    fn set_connecting(&mut self, connection: Connection, now: Time) {
+        let (requests, deliveries) = connection.split();
+        let deadline = now + self.connect_timeout(now);
+        self.connection = ConnectionState::Connecting { requests, deliveries, deadline };
+    }
+
     /// Returns how long a server may take to accept the client. Each server gets its share of the session timeout, so that
     /// all servers can be tried before the session expires. A server's link to the leader may be slow, so the share doubles
     /// each time all servers have failed, up to the whole session timeout.
     ///
     /// While the lease lasts, one dead server must not use all of it up. So a server then gets only half of the rest, but
-    /// at least a tenth of the timeout.
+    /// at least a tenth of the timeout. For a remote server, this time begins when it has answered the greeting.
     fn connect_timeout(&self, now: Time) -> Duration {
         let servers = u32::try_from(self.servers.len()).unwrap_or(u32::MAX).max(1);
         let timeout = self.session.timeout();
         let share = (timeout / servers).saturating_mul(1 << (self.failures / servers).min(20)).min(timeout);
-        match self.session.valid_until().filter(|until| now < *until && servers > 1) {
+        match self.session.valid_until().filter(|until| now < *until && self.servers.may_be_several()) {
             Some(until) => share.min((until.since(now) / 2).max(timeout / 10)),
             None => share,
         }
@@ -372,6 +411,9 @@ impl ClientDriver {
     fn set_connected(&mut self) {
         self.failures = 0;
         self.first_history_refusal = None;
+        if let Servers::Remote(dialler) = &mut self.servers {
+            dialler.handle_connected();
+        }
         let disconnected = ConnectionState::Disconnected { retry_at: Time::ZERO };
         self.connection = match std::mem::replace(&mut self.connection, disconnected) {
             ConnectionState::Connecting { requests, deliveries, .. } => {
@@ -410,11 +452,15 @@ impl ClientDriver {
     /// Drops the connection. The next server is tried after a delay.
     fn disconnect(&mut self, now: Time) {
         self.session.disconnected();
-        self.history_refusals = 0;
-        self.server = (self.server + 1) % self.servers.len().max(1);
+        self.history_refusals.clear();
         self.failures = self.failures.saturating_add(1);
         let delay = self.retry_delay();
         let was_connected = matches!(self.connection, ConnectionState::Connected { .. });
+        match &mut self.servers {
+            Servers::Connectors(connectors) => self.server = (self.server + 1) % connectors.len().max(1),
+            Servers::Remote(dialler) if was_connected => dialler.handle_disconnected(),
+            Servers::Remote(_) => {}
+        }
         self.connection = ConnectionState::Disconnected { retry_at: now + delay };
         self.events = 0;
         self.report_access();
@@ -467,7 +513,7 @@ impl ClientDriver {
 
     /// Sets the alarm to the next deadline. Returns whether the deadline has already passed.
     fn set_alarm(&mut self, context: &mut Context<'_>) -> bool {
-        self.alarm.set(context, &*self.clock, Some(self.deadline()))
+        self.alarm.set(context, &*self.clock, self.deadline())
     }
 
     fn end(&mut self, SessionEnd { state, error }: SessionEnd) {

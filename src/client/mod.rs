@@ -35,6 +35,7 @@ mod parents;
 mod queued_call;
 mod reads;
 mod releases;
+pub(crate) mod servers;
 mod shared;
 mod state;
 mod subscription;
@@ -168,9 +169,17 @@ impl Client {
         clock: Arc<dyn Clock>,
         options: ClientOptions,
     ) -> Result<(Self, ClientDriver), ClientError> {
+        Self::with_servers(servers::Servers::Connectors(into_connectors(servers)), clock, options)
+    }
+
+    /// Like [`new`](Self::new), also for remote servers.
+    pub(crate) fn with_servers(
+        servers: servers::Servers,
+        clock: Arc<dyn Clock>,
+        options: ClientOptions,
+    ) -> Result<(Self, ClientDriver), ClientError> {
         options.validate()?;
-        let servers = into_connectors(servers);
-        if servers.is_empty() {
+        if servers.len() == 0 {
             return Err(ClientError::NoServers);
         }
         let (dropped, dropped_receiver) = mpsc::unbounded();

@@ -1,8 +1,8 @@
 use std::collections::BTreeMap;
-use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
+use std::{fmt, io};
 
 use bytes::BytesMut;
 use futures::FutureExt as _;
@@ -14,15 +14,17 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
 
 use super::chroot::Chroot;
+use super::dial_schedule::AddressSource;
 use super::message::{ClientMessage, has_too_many_items};
 use super::serve::MAX_REQUEST_LEN;
 use super::{ClientCertificates, ConnectError, greet};
 use crate::codec;
 use crate::node::{Connection, Connector, Delivery, Inbound, OpenError, Outbound, ServerEnd};
 use crate::peer::{CloseReason, Reply, Request, SessionRequest};
+use crate::transport::links::StreamNetwork;
 use crate::transport::links::frames::{FrameReader, Stream};
+use crate::transport::links::network::connect_to_one;
 use crate::transport::links::secret::CallerSide;
-use crate::transport::links::{StreamNetwork, connect_in_turn};
 use crate::types::{ClientId, ErrorCode, ZnodePath, Zxid};
 
 /// How many requests may be unanswered. A server reads this many requests from the network even if it cannot process them yet.
@@ -88,6 +90,33 @@ pub(super) struct NetworkServer {
     pub(super) turn: AtomicUsize,
 }
 
+impl NetworkServer {
+    /// Connects to the first of the resolved addresses that accepts, beginning with the one whose turn it is.
+    pub(super) async fn connect(&self, addresses: Vec<String>) -> Result<Box<dyn Stream>, ConnectError> {
+        let turn = self.turn.fetch_add(1, Ordering::Relaxed);
+        connect_to_one(&*self.network, addresses, turn).await.map_err(|error| self.unreachable(&error))
+    }
+
+    /// Encrypts a new connection, if the client has certificates or a secret.
+    pub(super) async fn protect(&self, stream: Box<dyn Stream>) -> Result<Box<dyn Stream>, ConnectError> {
+        match &self.protection {
+            Protection::None => Ok(stream),
+            Protection::Certificates(certificates) => certificates.connect(stream, &self.address).await,
+            Protection::Secret(secret) => secret.connect(stream).await.map_err(|error| {
+                let server = self.address.clone();
+                match error.get_ref().and_then(|inner| inner.downcast_ref()) {
+                    Some(rustls::Error::InvalidCertificate(_)) => ConnectError::OtherSecret { server },
+                    _ => ConnectError::NoReplica { server },
+                }
+            }),
+        }
+    }
+
+    pub(super) fn unreachable(&self, reason: &dyn fmt::Display) -> ConnectError {
+        ConnectError::Unreachable { server: self.address.clone(), reason: reason.to_string() }
+    }
+}
+
 impl Dial for NetworkServer {
     fn address(&self) -> &str {
         &self.address
@@ -95,23 +124,9 @@ impl Dial for NetworkServer {
 
     fn dial(&self) -> BoxFuture<'_, Result<Box<dyn Stream>, ConnectError>> {
         async {
-            let unreachable = |error: io::Error| ConnectError::Unreachable {
-                server: self.address.clone(),
-                reason: error.to_string(),
-            };
-            let turn = self.turn.fetch_add(1, Ordering::Relaxed);
-            let stream = connect_in_turn(&*self.network, &self.address, turn).await.map_err(unreachable)?;
-            match &self.protection {
-                Protection::None => Ok(stream),
-                Protection::Certificates(certificates) => certificates.connect(stream, &self.address).await,
-                Protection::Secret(secret) => secret.connect(stream).await.map_err(|error| {
-                    let server = self.address.clone();
-                    match error.get_ref().and_then(|inner| inner.downcast_ref()) {
-                        Some(rustls::Error::InvalidCertificate(_)) => ConnectError::OtherSecret { server },
-                        _ => ConnectError::NoReplica { server },
-                    }
-                }),
-            }
+            let found = self.network.resolve(&self.address).await;
+            let stream = self.connect(found.map_err(|error| self.unreachable(&error))?).await?;
+            self.protect(stream).await
         }
         .boxed()
     }
@@ -129,6 +144,26 @@ impl Dial for NetworkServer {
             }
             (error, _) => error,
         }
+    }
+}
+
+/// A connection whose server has answered the greeting. It has no effect on any session yet.
+pub(super) struct Greeted {
+    stream: Box<dyn Stream>,
+    /// The version of the protocol that both sides use.
+    version: u16,
+    source: AddressSource,
+}
+
+impl Greeted {
+    /// Greets `server` on a new connection, and waits for its response.
+    pub(super) async fn exchange(
+        server: &dyn Dial,
+        mut stream: Box<dyn Stream>,
+        source: AddressSource,
+    ) -> Result<Self, ConnectError> {
+        let version = greet(&mut stream, server.address()).await.map_err(|error| server.explain(error))?;
+        Ok(Self { stream, version, source })
     }
 }
 
@@ -161,7 +196,7 @@ impl Attempts {
         failures.values().next().filter(|_| are_permanent).map(|(error, ..)| error.clone())
     }
 
-    fn record(&self, server: &str, error: ConnectError) {
+    pub(super) fn record(&self, server: &str, error: ConnectError) {
         let mut failures = self.failures.lock();
         let before = failures.remove(server).filter(|(before, ..)| *before == error);
         let (count, since) =
@@ -174,6 +209,13 @@ impl Attempts {
         self.changed.notify_waiters();
     }
 
+    /// Restarts the time for which a server's failures must last before the client gives up.
+    pub(super) fn postpone_giving_up(&self, server: &str) {
+        if let Some((.., since)) = self.failures.lock().get_mut(server) {
+            *since = Instant::now();
+        }
+    }
+
     /// Forgets the failures of a server that has accepted the session, so that its next outage is logged too.
     fn record_success(&self, server: &str) {
         self.failures.lock().remove(server);
@@ -182,11 +224,9 @@ impl Attempts {
 
 impl Connector for RemoteConnector {
     fn open(&self, request: SessionRequest) -> Result<Connection, OpenError> {
-        // The client takes deliveries at once, so their queue needs no limit.
-        let (connection, end) = Connection::pair(ClientId::new(0), WAITING_REQUESTS, usize::MAX);
+        let (connection, end) = connection_pair();
         self.server.spawn(self.clone().run(request, end).boxed());
-        // With a higher limit, heartbeats would wait in the network behind requests for which the server has no capacity.
-        Ok(connection.with_limit(WAITING_REQUESTS))
+        Ok(connection)
     }
 }
 
@@ -196,23 +236,33 @@ impl RemoteConnector {
         Self { server, chroot: Chroot::new(root), attempts }
     }
 
+    /// Requests a session on a connection that is already open.
+    pub(super) fn open_greeted(self, greeted: Greeted, request: SessionRequest) -> Connection {
+        let (connection, ServerEnd { mut inbound, mut outbound }) = connection_pair();
+        let server = Arc::clone(&self.server);
+        let forward = async move {
+            let reason = self.transfer(greeted, request, &mut inbound, &mut outbound).await;
+            outbound.close(reason);
+        };
+        server.spawn(forward.boxed());
+        connection
+    }
+
     /// Connects, and forwards requests and deliveries until one side closes the connection.
     async fn run(self, request: SessionRequest, end: ServerEnd) {
         let ServerEnd { mut inbound, mut outbound } = end;
         // Every `select!` is `biased`: polling in random order would keep the simulator from reproducing a run.
-        let stream = tokio::select! {
+        let greeted = tokio::select! {
             biased;
-            stream = self.connect() => stream,
+            greeted = self.connect() => greeted,
             // The client sends no request before its session is open. So this completes only if the client has given up.
             _ = inbound.next() => {
                 self.record_unreachable("it did not answer in time");
                 return;
             }
         };
-        let reason = match stream {
-            Ok((stream, version)) => {
-                self.transfer(stream, version, request, &mut inbound, &mut outbound).await
-            }
+        let reason = match greeted {
+            Ok(greeted) => self.transfer(greeted, request, &mut inbound, &mut outbound).await,
             Err(error) => {
                 self.attempts.record(self.server.address(), error);
                 CloseReason::NotServing
@@ -226,18 +276,13 @@ impl RemoteConnector {
         self.attempts.record(self.server.address(), ConnectError::Unreachable { server, reason });
     }
 
-    /// Returns the connection, and the version of its protocol.
-    async fn connect(&self) -> Result<(Box<dyn Stream>, u16), ConnectError> {
-        let mut stream = self.server.dial().await?;
-        let version =
-            greet(&mut stream, self.server.address()).await.map_err(|error| self.server.explain(error))?;
-        Ok((stream, version))
+    async fn connect(&self) -> Result<Greeted, ConnectError> {
+        Greeted::exchange(&*self.server, self.server.dial().await?, AddressSource::Lookup).await
     }
 
     async fn transfer(
         &self,
-        stream: impl AsyncRead + AsyncWrite,
-        version: u16,
+        Greeted { stream, version, source }: Greeted,
         request: SessionRequest,
         inbound: &mut Inbound,
         outbound: &mut Outbound,
@@ -246,7 +291,7 @@ impl RemoteConnector {
         let replies = Mutex::new(outbound);
         let lost = tokio::select! {
             biased;
-            reason = self.receive(FrameReader::new(read, IDLE_TIMEOUT), &replies) => return reason,
+            reason = self.receive(FrameReader::new(read, IDLE_TIMEOUT), source, &replies) => return reason,
             lost = self.send(write, version, request, inbound, &replies) => lost,
         };
         if let Err(error) = lost {
@@ -292,6 +337,7 @@ impl RemoteConnector {
     async fn receive(
         &self,
         mut frames: FrameReader<impl AsyncRead + Unpin>,
+        source: AddressSource,
         replies: &Mutex<&mut Outbound>,
     ) -> CloseReason {
         let mut is_open = false;
@@ -302,13 +348,16 @@ impl RemoteConnector {
             };
             self.chroot.leave(&mut delivery);
             match delivery {
+                Delivery::Closed(reason) if is_open => return reason,
                 Delivery::Closed(reason) => {
-                    if !is_open {
-                        self.record_unreachable(
-                            "it is not serving clients at the moment, or it refused this session",
-                        );
-                    }
-                    return reason;
+                    self.record_unreachable(
+                        "it is not serving clients at the moment, or it refused this session",
+                    );
+                    return match source {
+                        AddressSource::Lookup => reason,
+                        // The address may belong to a different ensemble by now, so its rejection must not end the session.
+                        AddressSource::Remembered => CloseReason::NotServing,
+                    };
                 }
                 delivery => {
                     if !is_open {
@@ -323,6 +372,14 @@ impl RemoteConnector {
         }
         CloseReason::NotServing
     }
+}
+
+/// Creates the queues between a client and the task of its connection.
+fn connection_pair() -> (Connection, ServerEnd) {
+    // The client takes deliveries at once, so their queue needs no limit.
+    let (connection, end) = Connection::pair(ClientId::new(0), WAITING_REQUESTS, usize::MAX);
+    // With a higher limit, heartbeats would wait in the network behind requests for which the server has no capacity.
+    (connection.with_limit(WAITING_REQUESTS), end)
 }
 
 /// Encodes a request for a server that speaks this version of the protocol. Version 1 has no conditions and no queries.

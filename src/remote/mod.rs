@@ -13,6 +13,8 @@ mod address;
 mod chroot;
 mod connect;
 pub(crate) mod connector;
+mod dial_schedule;
+mod dialler;
 mod error;
 mod greeting;
 mod message;

@@ -1,18 +1,19 @@
 //! The servers of a remote client: those of its connection string, and those that it learns from `/zookeeper/config`.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
-use super::connector::{Attempts, NetworkServer, Protection, RemoteConnector};
+use super::connector::{Attempts, Protection};
+use super::dialler::NetworkDialler;
+use crate::client::servers::Servers;
 use crate::client::{Client, ClientError, ClientOptions};
-use crate::node::{Clock, Connector};
+use crate::node::Clock;
 use crate::peer::{CONFIG, Ensemble};
 use crate::transport::links::StreamNetwork;
-use crate::types::{HostPort, SeededRng, ZnodePath};
+use crate::types::{HostPort, ZnodePath};
 
 /// The addresses of the servers, and the settings that a client needs to connect to them.
 #[derive(Clone)]
@@ -31,9 +32,9 @@ pub(super) struct ServerList {
 impl ServerList {
     /// Starts a client with the chroot `root`. The returned task ends with the session.
     pub(super) fn start_client(&self, root: ZnodePath) -> Result<(Client, JoinHandle<()>), ClientError> {
-        let mut connectors = BTreeMap::new();
+        let servers = Servers::Remote(Box::new(NetworkDialler::new(self.clone(), root.clone())));
         let (client, mut driver) =
-            Client::new(self.update(&mut connectors, &root), Arc::clone(&self.clock), self.options.clone())?;
+            Client::with_servers(servers, Arc::clone(&self.clock), self.options.clone())?;
         client.set_chroot(&root);
         let mut list = self.clone();
         let task = self.runtime.spawn(async move {
@@ -41,33 +42,16 @@ impl ServerList {
                 tokio::select! {
                     biased;
                     () = &mut driver => return,
-                    Ok(()) = list.learned.changed() => driver.set_servers(list.update(&mut connectors, &root)),
+                    Ok(()) = list.learned.changed() => driver.set_servers(list.addresses()),
                 }
             }
         });
         Ok((client, task))
     }
 
-    /// Adds and removes connectors until each address has one, and returns them in random order.
-    fn update(
-        &self,
-        connectors: &mut BTreeMap<String, Arc<dyn Connector>>,
-        root: &ZnodePath,
-    ) -> Vec<Arc<dyn Connector>> {
-        let addresses = [self.given.as_slice(), self.learned.borrow().as_slice()].concat();
-        let mut rng = SeededRng::new(self.options.seed);
-        connectors.retain(|address, _| addresses.contains(address));
-        for address in addresses {
-            connectors.entry(address.clone()).or_insert_with(|| {
-                let (protection, runtime) = (self.protection.clone(), self.runtime.clone());
-                let (network, turn) = (Arc::clone(&self.network), (rng.next_u64() as usize).into());
-                let server = Arc::new(NetworkServer { address, network, protection, runtime, turn });
-                Arc::new(RemoteConnector::new(server, root.clone(), Arc::clone(&self.attempts)))
-            });
-        }
-        let mut shuffled: Vec<_> = connectors.values().cloned().collect();
-        shuffled.sort_by_cached_key(|_| rng.next_u64());
-        shuffled
+    /// Returns the given addresses and the learned ones. An address may occur twice.
+    pub(super) fn addresses(&self) -> Vec<String> {
+        [self.given.as_slice(), self.learned.borrow().as_slice()].concat()
     }
 
     /// Keeps `learned` up to date. Uses a session of its own, because a client with a chroot cannot read the members.

@@ -1,0 +1,79 @@
+//! The two ways in which a client reaches its servers.
+
+#![cfg_attr(not(feature = "tokio-no-provider"), allow(dead_code, reason = "only remote clients dial"))]
+
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use crate::node::{Connection, Connector};
+use crate::peer::SessionRequest;
+use crate::types::Time;
+
+/// The servers of a client.
+pub(crate) enum Servers {
+    /// Each connector is one server. The driver tries them in turn.
+    Connectors(Vec<Arc<dyn Connector>>),
+    /// The servers are on a network, where one address may stand for several of them. The dialler finds one that responds.
+    Remote(Box<dyn Dialler>),
+}
+
+impl Servers {
+    /// Returns the number of connectors, or of addresses in the server list.
+    pub(super) fn len(&self) -> usize {
+        match self {
+            Self::Connectors(connectors) => connectors.len(),
+            Self::Remote(dialler) => dialler.len(),
+        }
+    }
+
+    /// Returns whether the next attempt to connect may reach a different server than the last one.
+    pub(super) fn may_be_several(&self) -> bool {
+        match self {
+            Self::Connectors(connectors) => connectors.len() > 1,
+            Self::Remote(_) => true,
+        }
+    }
+}
+
+/// The source of a remote client's connections. It may dial several servers concurrently, because a dial has no effect on
+/// the session. The driver requests the session on one connection at a time, because two requests would move the session
+/// back and forth.
+pub(crate) trait Dialler: Send {
+    /// Returns the number of addresses in the server list.
+    fn len(&self) -> usize;
+
+    /// Replaces the server list.
+    fn set_servers(&mut self, addresses: Vec<String>);
+
+    /// Dials until a dial succeeds or fails. The other dials continue, and a later call returns their outcomes.
+    fn poll_dial(&mut self, context: &mut Context<'_>, demand: Demand) -> Poll<Dialled>;
+
+    /// Cancels the remaining dials, because a server has accepted the session.
+    fn handle_connected(&mut self);
+
+    /// Prepares for new dials, because the session has lost its connection.
+    fn handle_disconnected(&mut self);
+}
+
+/// What the driver needs a connection for, and when.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Demand {
+    /// The end of the driver's backoff. No dial starts earlier.
+    pub(crate) not_before: Time,
+    pub(crate) session_timeout: Duration,
+    /// Whether the client has a session to resume.
+    pub(crate) resumes: bool,
+}
+
+/// The outcome of one dial.
+pub(crate) enum Dialled {
+    /// A server is ready for the session request.
+    Greeted {
+        /// Identifies the address in the server list, also after the list has changed.
+        server: usize,
+        /// Sends the session request.
+        open: Box<dyn FnOnce(SessionRequest) -> Connection>,
+    },
+    Failed,
+}

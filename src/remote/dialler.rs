@@ -1,0 +1,192 @@
+//! Runs the dials and name lookups that a [`DialSchedule`] orders. Each is a task, so it continues while the driver is waiting
+//! for the response to a session request.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+
+use futures::FutureExt as _;
+use tokio::task::JoinError;
+use tokio::time::{Instant, timeout};
+use tokio_util::task::AbortOnDropHandle;
+
+use super::ConnectError;
+use super::connector::{Greeted, NetworkServer, RemoteConnector};
+use super::dial_schedule::{AddressSource, Dial, DialId, DialSchedule, Failure, Step};
+use super::server_list::ServerList;
+use crate::client::servers::{Demand, Dialled, Dialler};
+use crate::node::Alarm;
+use crate::transport::links::FIRST_LOOKUP_TIMEOUT;
+use crate::types::ZnodePath;
+
+/// The dialler of one remote client.
+pub(super) struct NetworkDialler {
+    list: ServerList,
+    /// The client's chroot.
+    root: ZnodePath,
+    schedule: DialSchedule,
+    /// The running lookups, by name.
+    lookups: BTreeMap<String, AbortOnDropHandle<Result<Vec<String>, String>>>,
+    dials: BTreeMap<DialId, RunningDial>,
+    alarm: Alarm,
+}
+
+struct RunningDial {
+    number: usize,
+    server: Arc<NetworkServer>,
+    task: AbortOnDropHandle<DialResult>,
+}
+
+type DialResult = Result<Greeted, (Failure, ConnectError)>;
+
+impl NetworkDialler {
+    /// Creates a dialler for the current addresses of `list`, and starts to look them up.
+    pub(super) fn new(list: ServerList, root: ZnodePath) -> Self {
+        let addresses = list.addresses();
+        let mut dialler = Self {
+            schedule: DialSchedule::new(list.options.seed),
+            list,
+            root,
+            lookups: BTreeMap::new(),
+            dials: BTreeMap::new(),
+            alarm: Alarm::default(),
+        };
+        dialler.set_servers(addresses);
+        dialler
+    }
+
+    /// Looks all names up again.
+    fn refresh(&mut self) {
+        // A lookup that completed while the client was connected may be days old, so it is only worth remembering.
+        self.collect_lookups(&mut Context::from_waker(std::task::Waker::noop()));
+        for name in self.schedule.refresh(self.list.clock.now().time) {
+            self.look_up(name);
+        }
+    }
+
+    fn look_up(&mut self, name: String) {
+        let (network, wanted) = (Arc::clone(&self.list.network), name.clone());
+        let limit = FIRST_LOOKUP_TIMEOUT.max(self.list.options.session_timeout);
+        let task = self.list.runtime.spawn(async move {
+            match timeout(limit, network.resolve(&wanted)).await {
+                Ok(found) => found.map_err(|error| error.to_string()),
+                Err(_) => Err("the name service did not answer".to_owned()),
+            }
+        });
+        self.lookups.insert(name, AbortOnDropHandle::new(task));
+    }
+
+    /// Passes the results of the completed lookups to the schedule.
+    fn collect_lookups(&mut self, context: &mut Context<'_>) {
+        self.lookups.retain(|name, task| {
+            let Poll::Ready(joined) = task.poll_unpin(context) else { return true };
+            self.schedule.handle_lookup(name, joined.unwrap_or_else(|error| Err(error.to_string())));
+            false
+        });
+    }
+
+    fn start(&mut self, dial: Dial) {
+        let Dial { id, server: number, name, addresses, turn, source } = dial;
+        if source == AddressSource::Remembered {
+            tracing::debug!(server = name, ?addresses, "dialling the addresses of an earlier lookup");
+        }
+        let server = Arc::new(NetworkServer {
+            address: name,
+            network: Arc::clone(&self.list.network),
+            protection: self.list.protection.clone(),
+            runtime: self.list.runtime.clone(),
+            turn: turn.into(),
+        });
+        let task = self.list.runtime.spawn(run_dial(Arc::clone(&server), addresses, source));
+        self.dials.insert(id, RunningDial { number, server, task: AbortOnDropHandle::new(task) });
+    }
+
+    /// Returns the outcome of the oldest dial that has completed.
+    fn collect_dial(&mut self, context: &mut Context<'_>) -> Option<Dialled> {
+        let (id, joined) =
+            self.dials.iter_mut().find_map(|(id, dial)| match dial.task.poll_unpin(context) {
+                Poll::Ready(joined) => Some((*id, joined)),
+                Poll::Pending => None,
+            })?;
+        let RunningDial { number, server, .. } = self.dials.remove(&id)?;
+        let aborted = |error: JoinError| Err((Failure::NotConnected, server.unreachable(&error)));
+        match joined.unwrap_or_else(aborted) {
+            Ok(greeted) => {
+                self.schedule.handle_greeted(id);
+                let connector =
+                    RemoteConnector::new(server, self.root.clone(), Arc::clone(&self.list.attempts));
+                let open = Box::new(|request| connector.open_greeted(greeted, request));
+                Some(Dialled::Greeted { server: number, open })
+            }
+            Err((failure, error)) => {
+                // A server that limits the connections from one address may close this dial because of the earlier one.
+                if self.schedule.has_earlier_dial(id, number) {
+                    self.list.attempts.postpone_giving_up(&server.address);
+                }
+                self.schedule.handle_failure(id, failure);
+                self.list.attempts.record(&server.address, error);
+                Some(Dialled::Failed)
+            }
+        }
+    }
+}
+
+impl Dialler for NetworkDialler {
+    fn len(&self) -> usize {
+        self.schedule.len()
+    }
+
+    fn set_servers(&mut self, addresses: Vec<String>) {
+        self.schedule.set_servers(addresses);
+        self.refresh();
+    }
+
+    fn poll_dial(&mut self, context: &mut Context<'_>, demand: Demand) -> Poll<Dialled> {
+        loop {
+            self.collect_lookups(context);
+            if let Some(dialled) = self.collect_dial(context) {
+                return Poll::Ready(dialled);
+            }
+            match self.schedule.poll(self.list.clock.now().time, demand) {
+                Step::LookUp(name) => self.look_up(name),
+                Step::Dial(dial) => self.start(dial),
+                Step::Cancel(id) => drop(self.dials.remove(&id)),
+                Step::TimedOut(id) => {
+                    if let Some(RunningDial { server, .. }) = self.dials.remove(&id) {
+                        let error = server.unreachable(&"it did not answer in time");
+                        self.list.attempts.record(&server.address, error);
+                    }
+                    return Poll::Ready(Dialled::Failed);
+                }
+                Step::Unresolved { name, reason } => {
+                    let error = ConnectError::Unreachable { server: name.clone(), reason };
+                    self.list.attempts.record(&name, error);
+                    return Poll::Ready(Dialled::Failed);
+                }
+                Step::Wait(until) => {
+                    if !self.alarm.set(context, &*self.list.clock, until) {
+                        return Poll::Pending;
+                    }
+                }
+            }
+        }
+    }
+
+    fn handle_connected(&mut self) {
+        self.schedule.handle_connected();
+        self.dials.clear();
+        self.alarm = Alarm::default();
+    }
+
+    fn handle_disconnected(&mut self) {
+        self.refresh();
+    }
+}
+
+/// Connects to one of the addresses, and exchanges the greeting.
+async fn run_dial(server: Arc<NetworkServer>, addresses: Vec<String>, source: AddressSource) -> DialResult {
+    let started = Instant::now();
+    let stream = server.connect(addresses).await.map_err(|error| (Failure::NotConnected, error))?;
+    let handshake = async { Greeted::exchange(&*server, server.protect(stream).await?, source).await };
+    handshake.await.map_err(|error| (Failure::Closed { after: started.elapsed() }, error))
+}
