@@ -297,7 +297,8 @@ impl ClientDriver {
             (ConnectionState::Disconnected { .. }, Servers::Remote(_)) => None,
             (ConnectionState::Connecting { deadline, .. }, _) => Some(*deadline),
             (ConnectionState::Connected { .. }, _) => {
-                Some((self.last_heartbeat + self.session.timeout() / 3).min(self.silence_deadline()))
+                let interval = self.servers.heartbeat_interval(self.session.timeout());
+                Some((self.last_heartbeat + interval).min(self.silence_deadline()))
             }
         };
         due.into_iter().chain(self.local_expiry()).min()
@@ -324,7 +325,9 @@ impl ClientDriver {
     /// client leaves a dead server in time to renew its lease at another one.
     fn silence_deadline(&self) -> Time {
         let third = self.session.timeout() / 3;
-        let overdue = self.session.renewed_at() + third * 2;
+        let heartbeat_sent =
+            self.session.renewed_at() + self.servers.heartbeat_interval(self.session.timeout());
+        let overdue = heartbeat_sent + third;
         overdue.max(self.last_delivery + third).min(self.session.lease_end())
     }
 

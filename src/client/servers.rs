@@ -27,6 +27,15 @@ impl Servers {
         }
     }
 
+    /// Returns the time between two heartbeats. ZooKeeper's client uses a third of the session timeout. A remote client sends
+    /// them more often, so that more of its lease is left when its server fails: it may have to dial several dead servers.
+    pub(super) fn heartbeat_interval(&self, session_timeout: Duration) -> Duration {
+        match self {
+            Self::Connectors(_) => session_timeout / 3,
+            Self::Remote(_) => session_timeout / 5,
+        }
+    }
+
     /// Returns whether the next attempt to connect may reach a different server than the last one.
     pub(super) fn may_be_several(&self) -> bool {
         match self {
