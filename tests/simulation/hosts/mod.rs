@@ -1,7 +1,9 @@
 //! A service in the simulator: hosts, the replicas that run on them, and its own machines.
 
+mod backlogs;
 mod chroots;
 mod deployments;
+mod dials;
 mod expiry;
 mod fleets;
 mod http_drain;

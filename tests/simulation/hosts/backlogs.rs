@@ -1,0 +1,91 @@
+//! A remote worker whose responses queue up at the server, because its link is slower than its reads.
+
+use futures::future::{join, select};
+use futures::{FutureExt as _, StreamExt as _, stream};
+use quorate::Client;
+use quorate::client::WatchItem;
+use quorate::recipes::Lock;
+use quorate::service::BoxError;
+use quorate_sim::{World, WorldConfig, check_with, net};
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, copy, split};
+use tokio::time::sleep;
+
+use super::support::seconds;
+
+/// 4 Mbit/s. The backlog of 64 responses of 100 kB then takes longer than the session timeout.
+const BYTES_PER_SECOND: u32 = 500_000;
+
+/// Passes each connection on to the quorum, and reads the responses no faster than the link can carry them.
+async fn link() -> Result<(), BoxError> {
+    let mut listener = net::listen(2181)?;
+    while let Some(worker) = listener.next().await {
+        let (mut from_worker, to_worker) = split(worker?);
+        let (from_server, mut to_server) = split(net::connect("quorum:2181").await?);
+        let up = Box::pin(async move { copy(&mut from_worker, &mut to_server).await });
+        tokio::spawn(select(up, Box::pin(throttle(from_server, to_worker))).map(drop));
+    }
+    Ok(())
+}
+
+async fn throttle(mut from: impl AsyncRead + Unpin, mut to: impl AsyncWrite + Unpin) -> std::io::Result<()> {
+    let mut buffer = vec![0; 16 << 10];
+    while let len @ 1.. = from.read(&mut buffer).await? {
+        sleep(seconds(len as u64) / BYTES_PER_SECOND).await;
+        to.write_all(&buffer[..len]).await?;
+    }
+    Ok(())
+}
+
+/// Reads a large node `count` times, with 64 reads in flight.
+async fn read_much(client: &Client, count: usize) {
+    let reads = stream::iter(0..count).map(|_| client.get("/large").into_future()).buffered(64);
+    reads.for_each(async |read| drop(read.unwrap())).await;
+}
+
+fn check_with_large_node<F: Future<Output = ()>>(test: impl Fn(World) -> F) {
+    check_with(0..1, &WorldConfig { voters: 1, ..WorldConfig::default() }, async |world: World| {
+        world.client().create("/large", vec![1; 100_000]).await.unwrap();
+        test(world).await;
+    });
+}
+
+#[test]
+fn holder_keeps_its_lock_behind_a_backlog_of_reads() {
+    check_with_large_node(async |world: World| {
+        world.host("link", |_| link());
+        let worker = world.host("worker", |_| async {
+            let client = Client::connect("link:2181").await?;
+            let guard = Lock::new(&client, "/lock")?.acquire().await?;
+            tokio::select! {
+                biased;
+                loss = guard.lost() => panic!("the lock is lost: {loss:?}"),
+                () = read_much(&client, 128) => Ok::<_, BoxError>(()),
+            }
+        });
+        worker.exited().await;
+    });
+}
+
+#[test]
+fn event_that_heartbeats_have_bypassed_is_reported_after_a_reconnect() {
+    check_with_large_node(async |world: World| {
+        let link = world.host("link", |_| link());
+        let worker = world.host("worker", |_| async {
+            let client = Client::connect("link:2181").await?;
+            let mut watch = client.watch("/flag").await?;
+            let (item, ()) =
+                join(tokio::time::timeout(seconds(30), watch.next()), read_much(&client, 64)).await;
+            assert!(matches!(item, Ok(Some(WatchItem::Event(_)))), "{item:?}");
+            Ok::<_, BoxError>(())
+        });
+        world.sleep(seconds(1)).await;
+        let writer = world.client();
+        writer.create("/flag", "").await.unwrap();
+        writer.create("/later", "").await.unwrap();
+        // The event is still waiting behind the reads, and the worker has received two responses to heartbeats.
+        world.sleep(seconds(5)).await;
+        link.crash();
+        link.restart();
+        worker.exited().await;
+    });
+}
