@@ -344,3 +344,7 @@ impl DialSchedule {
 fn patience(demand: Demand) -> Duration {
     demand.session_timeout / 40
 }
+
+#[cfg(test)]
+#[path = "dial_schedule_tests.rs"]
+mod tests;

@@ -500,10 +500,11 @@ mod tests {
     use tokio::io::BufWriter;
 
     use super::*;
-    use crate::peer::SessionRequest;
+    use crate::node::Connection;
+    use crate::peer::{Answer, SessionRequest};
     use crate::remote::greet;
     use crate::remote::tests::run;
-    use crate::types::{ExpectedVersion, Write};
+    use crate::types::{ClientId, ExpectedVersion, Write};
     use crate::{LocalEnsemble, Zxid};
 
     #[test]
@@ -529,6 +530,37 @@ mod tests {
             let serve = service.serve(BufWriter::new(server), Vec::new(), |_| ());
             let (ended, ()) = tokio::join!(serve, open_session);
             assert!(matches!(ended, Err(ServeError::Silent)), "{ended:?}");
+        });
+    }
+
+    /// Queues replies with these tags, zxids and sizes. Returns the tags and zxids in the order in which they are sent.
+    async fn sent_order(heartbeat: u64, replies: &[(u64, u64, usize)]) -> Vec<(u64, u64)> {
+        let client = ClientId::new(1);
+        let (connection, mut end) = Connection::pair(client, 1, 16);
+        for &(tag, zxid, len) in replies {
+            let result = Ok(Answer::Identities(vec![Identity::new("digest", &"x".repeat(len))]));
+            let reply = Reply { client, tag, zxid: Zxid::from_u64(zxid), result };
+            end.outbound.deliver(Delivery::Reply(reply)).unwrap();
+        }
+        end.outbound.close(CloseReason::NotServing);
+        let (unanswered, mut sent) = (Unanswered::new(10), Vec::new());
+        unanswered.heartbeats.lock().push(heartbeat);
+        send(&mut sent, connection.split().1, &unanswered, Zxid::from_u64(5), |_| (), |_, _| ())
+            .await
+            .unwrap();
+        let (mut frames, mut order) = (FrameReader::new(&sent[..], IDLE_TIMEOUT), Vec::new());
+        while let Delivery::Reply(reply) = codec::decode_frame_shared(frames.next().await.unwrap()).unwrap() {
+            order.push((reply.tag, reply.zxid.as_u64()));
+        }
+        order
+    }
+
+    #[test]
+    fn response_to_a_heartbeat_bypasses_only_a_backlog_and_then_shows_no_new_zxid() {
+        run(async {
+            let behind = |len| [(1, 6, len), (2, 7, len), (3, 8, 0)];
+            assert_eq!(sent_order(3, &behind(10)).await, [(1, 6), (2, 7), (3, 8)]);
+            assert_eq!(sent_order(3, &behind(BATCH_LEN)).await, [(3, 5), (1, 6), (2, 7)]);
         });
     }
 
