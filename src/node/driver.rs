@@ -489,6 +489,7 @@ impl Future for Driver {
             }
             now = self.clock.now();
             self.held.end_turn(turn_began, now.time);
+            self.warn_if_turn_was_long(now, now.time.since(turn_began), work);
             // The transport may need this thread of the executor to send and receive frames.
             if self.slice_over || now.time.since(started) >= TIME_SLICE {
                 break;

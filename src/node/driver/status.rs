@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use super::{Driver, StatusWaiter};
-use crate::peer::{EnsembleProblem, NotServing};
+use crate::load::limits::WORK_SLICE;
+use crate::peer::{EnsembleProblem, NotServing, Role};
 use crate::types::{Now, Time};
 
 /// A shorter outage is no problem, and is not logged: an election may take a moment.
@@ -67,6 +68,21 @@ impl Driver {
                 if self.shared.config.peer.list_is_only_initial => {}
             Some(reason) => tracing::warn!(server = %self.server, "the server does not serve: {reason}"),
             None => {}
+        }
+    }
+
+    /// Logs a turn that kept a leader from sending heartbeats for the whole sync timeout. A long turn with little `work` is
+    /// not logged, because the process was then paused.
+    pub(super) fn warn_if_turn_was_long(&self, now: Now, took: Duration, work: u64) {
+        if work > WORK_SLICE
+            && took >= self.shared.config.peer.timing.sync_timeout()
+            && self.peer.status(now).role == Role::Leading
+        {
+            tracing::warn!(
+                server = %self.server, ?took, work,
+                "one step of the leader took longer than the sync timeout, which can cause an election. The likely cause is a \
+                 large request, such as `delete_tree`; lower `maxRequestWork` (`Limits::request_work`), or give the server more CPU"
+            );
         }
     }
 

@@ -4,10 +4,12 @@ use futures::executor::block_on;
 
 use super::*;
 use crate::consensus::{StorageDone, StorageTask};
+use crate::node::Monitor;
 use crate::node::events::trace;
+use crate::peer::{Input, Output, Status};
 use crate::storage::{perform, removed_entries_file_name};
 use crate::transport::captured_log::CapturedLog;
-use crate::types::SnapshotChunk;
+use crate::types::{Now, SnapshotChunk};
 
 /// Starts one of three voters, without data.
 fn lone_voter() -> World {
@@ -52,4 +54,43 @@ fn snapshot_that_is_not_saved_is_logged_with_the_cause() {
     let done = block_on(perform(&storage, StorageTask::SaveSnapshot(chunk))).unwrap();
     assert!(matches!(done, StorageDone::SnapshotSaved { is_saved: false, .. }));
     assert_eq!(log.warnings(&format!("a snapshot could not be saved: {cause}")), 1);
+}
+
+/// Makes each request take two seconds, which is longer than the sync timeout.
+struct SlowRequests(ManualClock);
+
+impl Monitor for SlowRequests {
+    fn input(&self, _: Now, input: &Input) {
+        if matches!(input, Input::Request(_)) {
+            self.0.advance(Duration::from_secs(2));
+        }
+    }
+
+    fn output(&self, _: Now, _: &Output) {}
+
+    fn turn(&self, _: Now, _: &Status) {}
+}
+
+#[test]
+fn leader_blames_a_long_step_on_the_request_only_if_it_was_large() {
+    let log = CapturedLog::start();
+    let (pool, clock, storage) = (LocalPool::new(), ManualClock::default(), FaultyStorage::default());
+    let transport = Arc::new(Hub::new(ClusterId::new(1)).join(ServerId::new(1)));
+    let (node, driver) = Node::start_monitored(
+        config(),
+        Arc::clone(&transport) as _,
+        Arc::new(storage.clone()),
+        Arc::new(clock.clone()),
+        Arc::new(SlowRequests(clock.clone())),
+    )
+    .unwrap();
+    let end = pool.spawner().spawn_local_with_handle(driver).unwrap();
+    let mut world = World { pool, clock, node, end, transport, storage };
+    world.settle();
+    let mut client = world.connect();
+
+    world.send(&mut client, 0, create("/small"));
+    assert_eq!(log.warnings("lower `maxRequestWork`"), 0);
+    world.send(&mut client, 1, multi((0..10_000).map(|number| create_write(&format!("/{number}")))));
+    assert_eq!(log.warnings("lower `maxRequestWork`"), 1);
 }
