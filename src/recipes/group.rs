@@ -132,7 +132,8 @@ pub struct Members {
 
 impl Members {
     /// Returns the members, in the order in which they joined. Sends requests only if something has changed. While the
-    /// client is disconnected, returns the last known members.
+    /// client is disconnected, returns the last known members. If members keep updating their data, one member's data may be
+    /// slightly newer than another's.
     ///
     /// # Errors
     ///

@@ -29,7 +29,7 @@ pub(super) struct MirrorCopy {
     pub(super) is_idle: bool,
     /// The last pass that the updater has started.
     pub(super) started: Pass,
-    /// The last pass whose results are in `nodes`.
+    /// The last pass that found every node which its events named.
     pub(super) completed: Pass,
 }
 

@@ -97,10 +97,14 @@ impl Updater {
             }
         }
         outdated.extend_from_slice(&unread);
-        let walk = Walk::of_nodes(&self.scope.client, &self.scope.root, unread);
+        let walk = Walk::of_nodes(&self.scope.client, &self.scope.root, unread.clone());
         let nodes = self.events.receive_during(walk.finish()).await?;
+        // If a node has vanished during the read, the next pass may still have to add the node that replaced it.
+        let is_complete = unread.iter().all(|path| nodes.contains_key(path));
         self.update(outdated, nodes);
-        self.copy.lock().completed = pass;
+        if is_complete {
+            self.copy.lock().completed = pass;
+        }
         Ok(())
     }
 

@@ -99,6 +99,32 @@ fn members_are_returned_promptly_while_their_data_keeps_changing() {
 }
 
 #[test]
+fn member_that_is_replaced_while_its_data_is_read_leaves_no_gap() {
+    let one_way = Duration::from_millis(30);
+    let config = WorldConfig { voters: 1, client_latency: Latency::fixed(one_way), ..WorldConfig::default() };
+    check_with(0..2, &config, async |world: World| {
+        let (owner, reader) = (world.client(), world.client());
+        owner.create("/group/old", "").with_parents().await.unwrap();
+        let mut members = Group::new(&reader, "/group").unwrap().members();
+        assert_eq!(members.current().await.unwrap().len(), 1);
+
+        let update = async { owner.set("/group/old", "busy").await.unwrap() };
+        // The replacement reaches the server before the read that the update causes.
+        let replace = async {
+            world.sleep(one_way).await;
+            let (created, deleted) = futures::join!(
+                owner.create("/group/new", "").into_future(),
+                owner.delete("/group/old").into_future()
+            );
+            assert!(created.is_ok() && deleted.is_ok());
+        };
+        let read = async { members.changed().await.unwrap().len() };
+        let (.., found) = futures::join!(update, replace, read);
+        assert_eq!(found, 1);
+    });
+}
+
+#[test]
 fn known_members_are_returned_while_the_client_is_disconnected() {
     check(SEEDS, async |world: World| {
         let (process, group) = (world.process(), Group::new(&world.client(), "/group").unwrap());
