@@ -277,6 +277,12 @@ impl Deliveries {
         self.unsent.poll_cut_off(context)
     }
 
+    /// Returns why the server has closed the connection, even while earlier deliveries are still queued.
+    #[cfg(feature = "tokio-no-provider")]
+    pub(crate) fn close_reason(&self) -> Option<CloseReason> {
+        self.reason.get().copied()
+    }
+
     /// Takes a waiting reply with one of these tags out of the queue, ahead of the deliveries before it.
     #[cfg(feature = "tokio-no-provider")]
     pub(crate) fn take_reply(&mut self, tags: &[u64]) -> Option<crate::peer::Reply> {

@@ -420,6 +420,10 @@ async fn send(
         }
         // A full batch is the start of a backlog, which may take longer to send than the client's lease lasts.
         if batch.len() >= BATCH_LEN {
+            // No further heartbeat will be answered here. The client retries its requests at a different server.
+            if deliveries.close_reason() == Some(CloseReason::NotServing) {
+                return Ok(());
+            }
             let heartbeats = take_heartbeats(&mut deliveries, unanswered, shown_before_batch)?;
             if !heartbeats.is_empty() {
                 replies += heartbeats.len() as u64;
@@ -542,7 +546,7 @@ mod tests {
             let reply = Reply { client, tag, zxid: Zxid::from_u64(zxid), result };
             end.outbound.deliver(Delivery::Reply(reply)).unwrap();
         }
-        end.outbound.close(CloseReason::NotServing);
+        end.outbound.close(CloseReason::Moved);
         let (unanswered, mut sent) = (Unanswered::new(10), Vec::new());
         unanswered.heartbeats.lock().push(heartbeat);
         send(&mut sent, connection.split().1, &unanswered, Zxid::from_u64(5), |_| (), |_, _| ())
