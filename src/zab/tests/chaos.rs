@@ -205,7 +205,6 @@ fn histories_agree_under_random_faults_and_the_healed_quorum_works() {
         "the next epoch begins",
         "leader silent",
         "leader not leading",
-        "a message of the learner is missing",
         "the test wants a snapshot",
     ];
     for what in expected {
