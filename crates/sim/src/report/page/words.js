@@ -123,6 +123,7 @@ const INVARIANTS = {
   QueueItems: 'An item must stay in its queue until it is done, and may be done only once. One that is put back must wait for its delay.',
   NoMixing: 'No replica may become a member of the ensemble of its neighbour.',
   AckedIsKept: 'Every replica must have every write that was acknowledged.',
+  WorkerKeepsLock: 'A healthy remote worker must keep its lock while it can reach a quorum.',
   MachineAnswers: 'Each command of a machine must run once and whole, and its reply must arrive.',
   NobodyIsInterrupted: 'No server may stop serving on a network that only reorders frames.',
   ProposalsInOrder: 'The proposals of one server must be delivered in order, each at most once, and without gaps while it serves.',
