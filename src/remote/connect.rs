@@ -8,6 +8,7 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 
 use super::connector::Protection;
+use super::dialler::DialSettings;
 use super::serve::WAITING_KIB;
 use super::server_list::ServerList;
 use super::{ClientCertificates, ConnectError, Servers};
@@ -161,9 +162,7 @@ impl ClientBuilder {
         // wait in the network behind writes that the server is not reading yet.
         let window_len = options.client.window_len.min(WAITING_KIB << 10);
         let (sender, learned) = watch::channel(Vec::new());
-        let mut list = ServerList {
-            given: addresses,
-            learned,
+        let settings = DialSettings {
             network,
             protection,
             options: ClientOptions { window_len, ..options.client },
@@ -171,12 +170,13 @@ impl ClientBuilder {
             clock: platform::current().clock().map_err(|error| system(&error))?,
             runtime: Handle::try_current().map_err(|error| system(&error))?,
         };
+        let mut list = ServerList { given: addresses, learned, settings };
         let (client, session) = loop {
             let (client, session) = list.start_client(root.clone())?;
             let connected = tokio::select! {
                 biased;
                 connected = client.connected() => connected,
-                error = list.attempts.all_failed(list.given.len()) => return Err(error),
+                error = list.settings.attempts.all_failed(list.given.len()) => return Err(error),
             };
             match connected {
                 Ok(_) => break (client, session),
@@ -186,10 +186,10 @@ impl ClientBuilder {
             }
         };
         if options.learn_servers {
-            list.runtime.spawn(select(session, Box::pin(list.clone().learn(sender))).map(drop));
+            list.settings.runtime.spawn(select(session, Box::pin(list.clone().learn(sender))).map(drop));
             // Wait until the member list has been read once. The wait is limited, because the servers may refuse a
             // second session.
-            if timeout(list.options.session_timeout, list.learned.changed()).await.is_err() {
+            if timeout(list.settings.options.session_timeout, list.learned.changed()).await.is_err() {
                 tracing::warn!("the client has not learned the other servers yet; it keeps trying");
             }
         }

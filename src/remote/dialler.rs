@@ -6,22 +6,34 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use futures::FutureExt as _;
+use tokio::runtime::Handle;
 use tokio::task::JoinError;
 use tokio::time::{Instant, timeout};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::ConnectError;
-use super::connector::{Greeted, NetworkServer, RemoteConnector};
+use super::connector::{Attempts, Greeted, NetworkServer, Protection, RemoteConnector};
 use super::dial_schedule::{AddressSource, Dial, DialId, DialSchedule, Failure, Step};
-use super::server_list::ServerList;
+use crate::client::ClientOptions;
 use crate::client::servers::{Demand, Dialled, Dialler};
-use crate::node::Alarm;
-use crate::transport::links::FIRST_LOOKUP_TIMEOUT;
+use crate::node::{Alarm, Clock};
+use crate::transport::links::{FIRST_LOOKUP_TIMEOUT, StreamNetwork};
 use crate::types::ZnodePath;
+
+/// What a client needs to connect to its servers, apart from their addresses.
+#[derive(Clone)]
+pub(super) struct DialSettings {
+    pub(super) network: Arc<dyn StreamNetwork>,
+    pub(super) protection: Protection,
+    pub(super) options: ClientOptions,
+    pub(super) attempts: Arc<Attempts>,
+    pub(super) clock: Arc<dyn Clock>,
+    pub(super) runtime: Handle,
+}
 
 /// The dialler of one remote client.
 pub(super) struct NetworkDialler {
-    list: ServerList,
+    settings: DialSettings,
     /// The client's chroot.
     root: ZnodePath,
     schedule: DialSchedule,
@@ -40,12 +52,11 @@ struct RunningDial {
 type DialResult = Result<Greeted, (Failure, ConnectError)>;
 
 impl NetworkDialler {
-    /// Creates a dialler for the current addresses of `list`, and starts to look them up.
-    pub(super) fn new(list: ServerList, root: ZnodePath) -> Self {
-        let addresses = list.addresses();
+    /// Creates a dialler for `addresses`, and starts to look them up.
+    pub(super) fn new(settings: DialSettings, addresses: Vec<String>, root: ZnodePath) -> Self {
         let mut dialler = Self {
-            schedule: DialSchedule::new(list.options.seed),
-            list,
+            schedule: DialSchedule::new(settings.options.seed),
+            settings,
             root,
             lookups: BTreeMap::new(),
             dials: BTreeMap::new(),
@@ -59,15 +70,15 @@ impl NetworkDialler {
     fn refresh(&mut self) {
         // A lookup that completed while the client was connected may be days old, so it is only worth remembering.
         self.collect_lookups(&mut Context::from_waker(std::task::Waker::noop()));
-        for name in self.schedule.refresh(self.list.clock.now().time) {
+        for name in self.schedule.refresh(self.settings.clock.now().time) {
             self.look_up(name);
         }
     }
 
     fn look_up(&mut self, name: String) {
-        let (network, wanted) = (Arc::clone(&self.list.network), name.clone());
-        let limit = FIRST_LOOKUP_TIMEOUT.max(self.list.options.session_timeout);
-        let task = self.list.runtime.spawn(async move {
+        let (network, wanted) = (Arc::clone(&self.settings.network), name.clone());
+        let limit = FIRST_LOOKUP_TIMEOUT.max(self.settings.options.session_timeout);
+        let task = self.settings.runtime.spawn(async move {
             match timeout(limit, network.resolve(&wanted)).await {
                 Ok(found) => found.map_err(|error| error.to_string()),
                 Err(_) => Err("the name service did not answer".to_owned()),
@@ -92,12 +103,12 @@ impl NetworkDialler {
         }
         let server = Arc::new(NetworkServer {
             address: name,
-            network: Arc::clone(&self.list.network),
-            protection: self.list.protection.clone(),
-            runtime: self.list.runtime.clone(),
+            network: Arc::clone(&self.settings.network),
+            protection: self.settings.protection.clone(),
+            runtime: self.settings.runtime.clone(),
             turn: turn.into(),
         });
-        let task = self.list.runtime.spawn(run_dial(Arc::clone(&server), addresses, source));
+        let task = self.settings.runtime.spawn(run_dial(Arc::clone(&server), addresses, source));
         self.dials.insert(id, RunningDial { number, server, task: AbortOnDropHandle::new(task) });
     }
 
@@ -114,17 +125,17 @@ impl NetworkDialler {
             Ok(greeted) => {
                 self.schedule.handle_greeted(id);
                 let connector =
-                    RemoteConnector::new(server, self.root.clone(), Arc::clone(&self.list.attempts));
+                    RemoteConnector::new(server, self.root.clone(), Arc::clone(&self.settings.attempts));
                 let open = Box::new(|request| connector.open_greeted(greeted, request));
                 Some(Dialled::Greeted { server: number, open })
             }
             Err((failure, error)) => {
                 // A server that limits the connections from one address may close this dial because of the earlier one.
                 if self.schedule.has_earlier_dial(id, number) {
-                    self.list.attempts.postpone_giving_up(&server.address);
+                    self.settings.attempts.postpone_giving_up(&server.address);
                 }
                 self.schedule.handle_failure(id, failure);
-                self.list.attempts.record(&server.address, error);
+                self.settings.attempts.record(&server.address, error);
                 Some(Dialled::Failed)
             }
         }
@@ -147,24 +158,24 @@ impl Dialler for NetworkDialler {
             if let Some(dialled) = self.collect_dial(context) {
                 return Poll::Ready(dialled);
             }
-            match self.schedule.poll(self.list.clock.now().time, demand) {
+            match self.schedule.poll(self.settings.clock.now().time, demand) {
                 Step::LookUp(name) => self.look_up(name),
                 Step::Dial(dial) => self.start(dial),
                 Step::Cancel(id) => drop(self.dials.remove(&id)),
                 Step::TimedOut(id) => {
                     if let Some(RunningDial { server, .. }) = self.dials.remove(&id) {
                         let error = server.unreachable(&"it did not answer in time");
-                        self.list.attempts.record(&server.address, error);
+                        self.settings.attempts.record(&server.address, error);
                     }
                     return Poll::Ready(Dialled::Failed);
                 }
                 Step::Unresolved { name, reason } => {
                     let error = ConnectError::Unreachable { server: name.clone(), reason };
-                    self.list.attempts.record(&name, error);
+                    self.settings.attempts.record(&name, error);
                     return Poll::Ready(Dialled::Failed);
                 }
                 Step::Wait(until) => {
-                    if !self.alarm.set(context, &*self.list.clock, until) {
+                    if !self.alarm.set(context, &*self.settings.clock, until) {
                         return Poll::Pending;
                     }
                 }

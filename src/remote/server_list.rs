@@ -2,17 +2,13 @@
 
 use std::sync::Arc;
 
-use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
-use super::connector::{Attempts, Protection};
-use super::dialler::NetworkDialler;
+use super::dialler::{DialSettings, NetworkDialler};
 use crate::client::servers::Servers;
-use crate::client::{Client, ClientError, ClientOptions};
-use crate::node::Clock;
+use crate::client::{Client, ClientError};
 use crate::peer::{CONFIG, Ensemble};
-use crate::transport::links::StreamNetwork;
 use crate::types::{HostPort, ZnodePath};
 
 /// The addresses of the servers, and the settings that a client needs to connect to them.
@@ -21,23 +17,19 @@ pub(super) struct ServerList {
     /// The addresses of the connection string. They are kept, because the client may be unable to reach the learned ones.
     pub(super) given: Vec<String>,
     pub(super) learned: watch::Receiver<Vec<String>>,
-    pub(super) network: Arc<dyn StreamNetwork>,
-    pub(super) protection: Protection,
-    pub(super) options: ClientOptions,
-    pub(super) attempts: Arc<Attempts>,
-    pub(super) clock: Arc<dyn Clock>,
-    pub(super) runtime: Handle,
+    pub(super) settings: DialSettings,
 }
 
 impl ServerList {
     /// Starts a client with the chroot `root`. The returned task ends with the session.
     pub(super) fn start_client(&self, root: ZnodePath) -> Result<(Client, JoinHandle<()>), ClientError> {
-        let servers = Servers::Remote(Box::new(NetworkDialler::new(self.clone(), root.clone())));
+        let DialSettings { clock, options, runtime, .. } = &self.settings;
+        let dialler = NetworkDialler::new(self.settings.clone(), self.addresses(), root.clone());
         let (client, mut driver) =
-            Client::with_servers(servers, Arc::clone(&self.clock), self.options.clone())?;
+            Client::with_servers(Servers::Remote(Box::new(dialler)), Arc::clone(clock), options.clone())?;
         client.set_chroot(&root);
         let mut list = self.clone();
-        let task = self.runtime.spawn(async move {
+        let task = runtime.spawn(async move {
             loop {
                 tokio::select! {
                     biased;
@@ -50,7 +42,7 @@ impl ServerList {
     }
 
     /// Returns the given addresses and the learned ones. An address may occur twice.
-    pub(super) fn addresses(&self) -> Vec<String> {
+    fn addresses(&self) -> Vec<String> {
         [self.given.as_slice(), self.learned.borrow().as_slice()].concat()
     }
 
