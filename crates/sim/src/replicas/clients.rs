@@ -11,9 +11,9 @@ use quorate::client::{Client, ClientError};
 use quorate::recipes::{Lock, RecipeError, Shards};
 use quorate::types::Zxid;
 
+use super::draws::{millis, up_to};
 use super::handlers;
 use super::service::{SHARDS, Service};
-use super::setup::{millis, up_to};
 use crate::checks::Asked;
 use crate::deployment::Deployment as _;
 use crate::{CoveragePoint, Workload};

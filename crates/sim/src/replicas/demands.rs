@@ -8,9 +8,9 @@ use quorate::recipes::Route;
 use quorate::types::{ServerId, SessionId};
 
 use super::Excused;
+use super::draws::{millis, seconds};
 use super::replica::Order;
 use super::service::{Service, State};
-use super::setup::{millis, seconds};
 use crate::CoveragePoint;
 use crate::deployment::Deployment as _;
 

@@ -7,8 +7,9 @@ use futures::future::join;
 
 use quorate::types::SeededRng;
 
+use super::draws::{below, millis, pick, seconds, up_to};
 use super::service::Service;
-use super::setup::{Extra, below, millis, pick, seconds, up_to};
+use super::setup::Extra;
 use crate::deployment::Deployment as _;
 use crate::deployment::faults::{crash_loop, hit};
 

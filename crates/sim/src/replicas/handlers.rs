@@ -7,8 +7,9 @@ use quorate::client::{Client, ClientError};
 use quorate::recipes::{Item, Queue, RecipeError};
 use quorate::types::{SeededRng, SessionId};
 
+use super::draws::{millis, pick, seconds, up_to};
 use super::service::{Service, State};
-use super::setup::{Extra, millis, pick, seconds, up_to};
+use super::setup::Extra;
 use crate::CoveragePoint;
 
 /// The number of items up to which the replicas fill the queue.

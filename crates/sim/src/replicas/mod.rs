@@ -10,6 +10,7 @@
 
 mod clients;
 mod demands;
+mod draws;
 mod faults;
 mod foundings;
 mod handlers;

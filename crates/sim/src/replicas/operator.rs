@@ -11,10 +11,11 @@ use futures::future::{Either, join_all, select};
 
 use quorate::types::SeededRng;
 
+use super::draws::{below, millis, pick, seconds, up_to};
 use super::program::add_replica;
 use super::replica::Order;
 use super::service::{DIR, Service, State};
-use super::setup::{Extra, below, millis, pick, seconds, up_to};
+use super::setup::Extra;
 use super::workers::Workers;
 use super::{Excused, demands, faults};
 use crate::deployment::Deployment as _;

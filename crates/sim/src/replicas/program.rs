@@ -259,7 +259,7 @@ impl Monitor for Program {
         let begins_to_serve = self.with(|replica| {
             let leads = status.serving && status.role == Role::Leading && status.next_members.is_none();
             replica.process.leads = leads.then(|| (status.epoch, Arc::clone(&status.members)));
-            let leader = status.leader.filter(|_| status.serving);
+            let leader = if status.serving { status.leader } else { None };
             replica.process.serves_under = leader.map(|leader| (leader, Arc::clone(&status.members)));
             replica.is_restored &= !status.serving;
             let since = replica.process.serving_since;

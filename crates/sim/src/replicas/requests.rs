@@ -6,8 +6,8 @@ use quorate::Node;
 use quorate::recipes::{Route, Router};
 use quorate::service::{BoxError, ServiceHandle};
 
+use super::draws::{millis, seconds};
 use super::service::Service;
-use super::setup::{millis, seconds};
 
 /// A request that fails the world if it is dropped without a result, as when its process ends.
 pub(super) struct Open {

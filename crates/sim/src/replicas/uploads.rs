@@ -14,9 +14,9 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use quorate::recipes::Router;
 use quorate::service::{BoxError, ServiceHandle};
 
+use super::draws::{millis, seconds};
 use super::requests::Open;
 use super::service::Service;
-use super::setup::{millis, seconds};
 use crate::{CoveragePoint, net};
 
 const PORT: u16 = 80;

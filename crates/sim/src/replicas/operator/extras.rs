@@ -2,9 +2,9 @@
 
 use futures::future::join_all;
 
+use super::super::draws::{millis, seconds};
 use super::super::replica::{Order, Saving};
 use super::super::service::{SHARDS, State};
-use super::super::setup::{millis, seconds};
 use super::super::{Excused, demands, faults, handlers};
 use super::{Operator, end};
 use crate::deployment::Deployment as _;

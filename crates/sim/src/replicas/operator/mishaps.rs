@@ -8,10 +8,10 @@ use quorate::peer::{Detail, EnsembleProblem};
 use quorate::{ErrorCode, Node};
 
 use super::super::demands;
+use super::super::draws::{millis, pick, seconds};
 use super::super::program::add_replica;
 use super::super::replica::{Flaw, Order};
 use super::super::service::{DIR, Service};
-use super::super::setup::{millis, pick, seconds};
 use super::{Operator, end, remove};
 use crate::deployment::Deployment as _;
 

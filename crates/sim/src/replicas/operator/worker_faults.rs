@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use futures::future::join;
 
+use super::super::draws::seconds;
 use super::super::replica::Order;
-use super::super::setup::seconds;
 use super::super::workers::Workers;
 use super::{Operator, end};
 use crate::deployment::faults::hit;

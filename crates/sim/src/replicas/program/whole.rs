@@ -14,10 +14,11 @@ use quorate::service::{BoxError, ServiceError, ServiceHandle, SessionScope};
 use quorate::{StartError, StopReason};
 
 use super::super::clients::{self, Clients, LOCK};
+use super::super::draws::{millis, seconds, up_to};
 use super::super::replica::{Flaw, Order, Replica};
 use super::super::requests;
 use super::super::service::SHARDS;
-use super::super::setup::{Extra, millis, seconds, up_to};
+use super::super::setup::Extra;
 use super::Program;
 use crate::CoveragePoint;
 use crate::checks::Asked;

@@ -8,8 +8,8 @@ use parking_lot::Mutex;
 
 use quorate::types::{SeededRng, Time};
 
+use super::super::draws::below;
 use super::super::service::Service;
-use super::super::setup::below;
 use crate::Host;
 
 /// The address at which the balancer forwards packets. No host gets an address from this range.

@@ -27,14 +27,16 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use futures::FutureExt as _;
 
 use quorate::Client;
+use quorate::hooks::StreamNetwork;
 use quorate::remote::{ClientBuilder, worker_secret};
 use quorate::service::BoxError;
 
+use self::gateway::Gateway;
 use self::outages::{SAMPLE_PERIOD, SESSION_TIMEOUT};
 use self::worker::Worker;
+use super::draws::seconds;
 use super::program::{CLIENT_PORT, PORT, SECRET};
 use super::service::{Service, State};
-use super::setup::seconds;
 use crate::Host;
 
 pub(super) use self::profile::Profile;
@@ -53,7 +55,7 @@ impl Workers {
     pub(super) fn start(service: &Service) -> Self {
         let profiles = service.setup.workers.iter().enumerate();
         let workers: Vec<_> =
-            profiles.map(|(number, profile)| Worker::start(service, number, *profile)).collect();
+            profiles.map(|(number, profile)| start_worker(service, number, *profile)).collect();
         let mut all = Self { service: service.clone(), workers, rival: None, is_stopped: Arc::default() };
         if !all.workers.is_empty() {
             let service = service.clone();
@@ -94,6 +96,17 @@ impl Workers {
     fn hosts(&self) -> impl Iterator<Item = &Host> {
         self.workers.iter().map(|(_, host)| host).chain(&self.rival)
     }
+}
+
+/// Starts a worker on a new host.
+fn start_worker(service: &Service, number: usize, profile: Profile) -> (Arc<Worker>, Host) {
+    let worker = Arc::new(Worker::new(service, number, profile));
+    let (for_gateway, for_main) = (Arc::clone(&worker), Arc::clone(&worker));
+    let gateway = move |network| -> Arc<dyn StreamNetwork> {
+        Arc::new(Gateway { worker: Arc::clone(&for_gateway), network })
+    };
+    let main = move |_| Arc::clone(&for_main).run().map(Ok::<(), Infallible>);
+    (worker, service.world.host_behind(&format!("worker-{number}"), Arc::new(gateway), main))
 }
 
 /// Waits until the operator has started all replicas, and they have bootstrapped an ensemble.

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use quorate::types::SeededRng;
 
-use super::super::setup::{millis, pick, seconds};
+use super::super::draws::{millis, pick, seconds};
 
 /// How a worker is connected, and what it does.
 #[derive(Clone, Copy, Debug)]

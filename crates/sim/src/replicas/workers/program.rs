@@ -15,7 +15,7 @@ use quorate::client::SessionState;
 use quorate::recipes::{Guard, Lock};
 use quorate::service::BoxError;
 
-use super::super::setup::{millis, seconds};
+use super::super::draws::{millis, seconds};
 use super::balancer::{PROXY_NAME, VIRTUAL_IP};
 use super::outages::LEASE;
 use super::profile::{Entry, Reads};

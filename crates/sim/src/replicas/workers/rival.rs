@@ -6,8 +6,8 @@ use quorate::Client;
 use quorate::recipes::{Lock, RecipeError};
 use quorate::service::BoxError;
 
+use super::super::draws::{millis, seconds};
 use super::super::service::Service;
-use super::super::setup::{millis, seconds};
 use super::worker::WorkerLock;
 use super::{await_ensemble, client_builder};
 use crate::CoveragePoint;

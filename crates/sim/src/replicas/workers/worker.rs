@@ -1,17 +1,13 @@
 //! What the world knows about one worker: how it is connected, and which outages it has had.
 
-use std::convert::Infallible;
 use std::sync::Arc;
 
-use futures::FutureExt as _;
 use parking_lot::Mutex;
 
-use quorate::hooks::StreamNetwork;
 use quorate::recipes::Loss;
 
 use super::super::service::Service;
 use super::balancer::Balancer;
-use super::gateway::Gateway;
 use super::link::Link;
 use super::outages::{Obstacle, Outages};
 use super::profile::Profile;
@@ -38,11 +34,10 @@ pub(super) struct WorkerLock {
 }
 
 impl Worker {
-    /// Starts a worker on a new host.
-    pub(super) fn start(service: &Service, number: usize, profile: Profile) -> (Arc<Self>, Host) {
+    pub(super) fn new(service: &Service, number: usize, profile: Profile) -> Self {
         let world = &service.world;
         let holders = Holders::new(world.inner().checker().clone(), world.inner().executor().clone());
-        let worker = Arc::new(Self {
+        Self {
             service: service.clone(),
             profile,
             lock: WorkerLock { worker: number, holders },
@@ -50,13 +45,7 @@ impl Worker {
             balancer: Balancer::new(service, profile.eviction_delay),
             link: Arc::new(Link::new(world, profile)),
             outages: Mutex::default(),
-        });
-        let (for_gateway, for_main) = (Arc::clone(&worker), Arc::clone(&worker));
-        let gateway = move |network| -> Arc<dyn StreamNetwork> {
-            Arc::new(Gateway { worker: Arc::clone(&for_gateway), network })
-        };
-        let main = move |_| Arc::clone(&for_main).run().map(Ok::<(), Infallible>);
-        (worker, world.host_behind(&format!("worker-{number}"), Arc::new(gateway), main))
+        }
     }
 
     /// Records whether the worker on `host` has a way to one of the `available` hosts.
