@@ -48,8 +48,8 @@ pub struct ClientDriver {
     server: usize,
     /// How many connections were refused or lost since a server last accepted the client.
     failures: u32,
-    /// The servers that, one after the other, have refused the client because they lack transactions that the client has seen, or belong to
-    /// another ensemble.
+    /// The servers that have rejected the client, with no other failure in between, because they are missing transactions that the
+    /// client has seen, or belong to a different ensemble.
     history_refusals: BTreeSet<usize>,
     /// The first such refusal since a server last accepted the client: its time, and the value of `failures`.
     first_history_refusal: Option<(Time, u32)>,
@@ -323,11 +323,17 @@ impl ClientDriver {
     ///
     /// A server is silent if a heartbeat is overdue, and nothing else has arrived for a third of the timeout. So the
     /// client leaves a dead server in time to renew its lease at another one.
+    ///
+    /// A large call on a slow link looks like silence too, because no heartbeat can bypass its frame. Its retry gets two
+    /// thirds of the timeout, however early the heartbeat was sent.
     fn silence_deadline(&self) -> Time {
         let third = self.session.timeout() / 3;
-        let heartbeat_sent =
-            self.session.renewed_at() + self.servers.heartbeat_interval(self.session.timeout());
-        let overdue = heartbeat_sent + third;
+        let interval = if self.session.is_retrying() {
+            third
+        } else {
+            self.servers.heartbeat_interval(self.session.timeout())
+        };
+        let overdue = self.session.renewed_at() + interval + third;
         overdue.max(self.last_delivery + third).min(self.session.lease_end())
     }
 

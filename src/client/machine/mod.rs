@@ -75,6 +75,8 @@ struct PendingCall {
     body: CallBody,
     size: usize,
     moved_retries: u8,
+    /// Whether the call was sent on an earlier connection.
+    is_retry: bool,
     /// The value of `answers` when this call was sent. If the call is a write, it acknowledges that many answers.
     acknowledges: u64,
     /// Whether to remove the server-side watch if this call, a read, fails to register its own watch. Set when an older
@@ -162,6 +164,11 @@ impl SessionMachine {
     /// Returns when the lease began: the send time of the last confirmed heartbeat or connect request.
     pub(super) fn renewed_at(&self) -> Time {
         self.renewed_at
+    }
+
+    /// Returns whether the first heartbeat of this connection may be waiting behind a retried call.
+    pub(super) fn is_retrying(&self) -> bool {
+        self.renewed_at == self.requested_at && self.calls.front().is_some_and(|call| call.is_retry)
     }
 
     /// Returns when the lease ends. The session does not expire before that time.
@@ -286,6 +293,7 @@ impl SessionMachine {
         let (moved_retries, acknowledges, unwatch) = (0, 0, false);
         self.calls.push_back(PendingCall {
             tag,
+            is_retry: false,
             number,
             body,
             size,
@@ -320,6 +328,9 @@ impl SessionMachine {
 
     /// Handles the loss of the connection. Unanswered calls are sent again on the next one.
     pub(super) fn disconnected(&mut self) {
+        for call in self.calls.iter_mut().take(self.sent) {
+            call.is_retry = true;
+        }
         self.sent = 0;
         self.chores.clear();
         self.chores_sent.clear();

@@ -89,3 +89,24 @@ fn event_that_heartbeats_have_bypassed_is_reported_after_a_reconnect() {
         worker.exited().await;
     });
 }
+
+#[test]
+fn read_that_takes_most_of_the_lease_completes() {
+    check_with_large_node(async |world: World| {
+        let client = world.client();
+        client.create("/list", "").await.unwrap();
+        // The link needs six seconds for their names.
+        for number in 0..6 {
+            let name = "x".repeat(BYTES_PER_SECOND as usize);
+            client.create(format!("/list/{number}{name}"), "").await.unwrap();
+        }
+        world.host("link", |_| link());
+        let worker = world.host("worker", |_| async {
+            let client = Client::connect("link:2181").await?;
+            let list = client.with_timeout(seconds(30)).children("/list").await;
+            assert_eq!(list.map(|list| list.names.len()), Ok(6));
+            Ok::<_, BoxError>(())
+        });
+        worker.exited().await;
+    });
+}
