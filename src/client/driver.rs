@@ -407,14 +407,21 @@ impl ClientDriver {
     ///
     /// While the lease lasts, one dead server must not use all of it up. So a server then gets only half of the rest, but
     /// at least a tenth of the timeout. For a remote server, this time begins when it has answered the greeting.
+    ///
+    /// A lone address may be one slow server, which a retry would only delay further. So it gets the rest of the lease, except
+    /// for the margin that more frequent heartbeats have gained.
     fn connect_timeout(&self, now: Time) -> Duration {
         let servers = u32::try_from(self.servers.len()).unwrap_or(u32::MAX).max(1);
         let timeout = self.session.timeout();
         let share = (timeout / servers).saturating_mul(1 << (self.failures / servers).min(20)).min(timeout);
-        match self.session.valid_until().filter(|until| now < *until && self.servers.may_be_several()) {
-            Some(until) => share.min((until.since(now) / 2).max(timeout / 10)),
-            None => share,
-        }
+        let Some(until) = self.session.valid_until().filter(|until| now < *until) else { return share };
+        let rest = until.since(now);
+        let allowed = match self.servers {
+            _ if servers > 1 => rest / 2,
+            Servers::Remote(_) => rest.saturating_sub(timeout / 3 - self.servers.heartbeat_interval(timeout)),
+            Servers::Connectors(_) => return share,
+        };
+        share.min(allowed.max(timeout / 10))
     }
 
     fn set_connected(&mut self) {

@@ -35,14 +35,6 @@ impl Servers {
             Self::Remote(_) => session_timeout / 5,
         }
     }
-
-    /// Returns whether the next attempt to connect may reach a different server than the last one.
-    pub(super) fn may_be_several(&self) -> bool {
-        match self {
-            Self::Connectors(connectors) => connectors.len() > 1,
-            Self::Remote(_) => true,
-        }
-    }
 }
 
 /// The source of a remote client's connections. It may dial several servers concurrently, because a dial has no effect on

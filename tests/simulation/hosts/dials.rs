@@ -24,7 +24,7 @@ use quorate::service::BoxError;
 use quorate::storage::fs::FileSystem;
 use quorate::transport::tcp::TransportError;
 use quorate_sim::{Host, Latency, World, WorldConfig, check_with, net};
-use tokio::io::{AsyncReadExt as _, DuplexStream, copy, copy_bidirectional, split};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream, copy, copy_bidirectional, split};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::support::{Replica, check, seconds};
@@ -33,6 +33,9 @@ const SERVERS: [&str; 3] = ["app-0.app", "app-1.app", "app-2.app"];
 
 /// A host name whose connections never get a response.
 const DEAD: &str = "dead";
+
+/// The size of a client's greeting, in bytes.
+const GREETING_LEN: u64 = 12;
 
 /// The workers' view of the network. A test changes it while they are running.
 #[derive(Clone, Default)]
@@ -256,7 +259,6 @@ fn worker_leaves_a_server_that_answers_the_greeting_but_not_the_session_request(
         let (_replicas, routes) = (ensemble(&world, &SERVERS[..1]).await, Routes::default());
         let first = relay(&world, "first", |_, worker| forward(worker));
         relay(&world, "hung", |_, worker| async move {
-            const GREETING_LEN: u64 = 12;
             let (from_worker, mut to_worker) = split(worker);
             let mut server = net::connect("app:2181").await?;
             copy(&mut from_worker.take(GREETING_LEN), &mut server).await?;
@@ -264,6 +266,29 @@ fn worker_leaves_a_server_that_answers_the_greeting_but_not_the_session_request(
         });
         routes.set_balancer("service", &["first", "hung", SERVERS[0]]);
         assert_locks_survive(&world, &routes, "service", 1, async { first.crash() }).await;
+    });
+}
+
+#[test]
+fn worker_with_one_address_waits_for_a_server_that_is_slow_to_resume_its_session() {
+    check(0..1, async |world: World| {
+        let (_replicas, routes) = (ensemble(&world, &SERVERS[..1]).await, Routes::default());
+        let first = relay(&world, "first", |_, worker| forward(worker));
+        relay(&world, "slow", |_, mut worker| async move {
+            let mut server = net::connect("app:2181").await?;
+            copy(&mut (&mut worker).take(GREETING_LEN), &mut server).await?;
+            let mut answer = [0; 64];
+            let len = server.read(&mut answer).await?;
+            worker.write_all(&answer[..len]).await?;
+            sleep(Duration::from_millis(4_500)).await;
+            copy_bidirectional(&mut worker, &mut server).await.map(drop)
+        });
+        routes.set_balancer("service", &["first"]);
+        let fault = async {
+            routes.set_balancer("service", &["slow"]);
+            first.crash();
+        };
+        assert_locks_survive(&world, &routes, "service", 1, fault).await;
     });
 }
 
