@@ -170,9 +170,18 @@ impl Greeted {
 /// The last failed attempt to connect to each server. Decides when a client gives up on its first connection.
 #[derive(Default)]
 pub struct Attempts {
-    /// For each server: its last error, how many times in a row that error occurred, and when it first occurred.
-    failures: Mutex<BTreeMap<String, (ConnectError, u32, Instant)>>,
+    failures: Mutex<BTreeMap<String, Failures>>,
     changed: Notify,
+}
+
+/// The consecutive attempts at one server that failed with the same error.
+struct Failures {
+    error: ConnectError,
+    count: u32,
+    /// When the first one failed.
+    since: Instant,
+    /// How long the last one took.
+    took: Duration,
 }
 
 impl Attempts {
@@ -189,30 +198,38 @@ impl Attempts {
 
     fn permanent_failure(&self, servers: usize) -> Option<ConnectError> {
         let failures = self.failures.lock();
-        let are_permanent = failures.len() == servers
-            && failures.values().all(|(error, count, since)| {
-                !error.is_temporary() && *count >= MIN_FAILURES && since.elapsed() >= MIN_FAILURE_DURATION
-            });
-        failures.values().next().filter(|_| are_permanent).map(|(error, ..)| error.clone())
+        let is_permanent = |it: &Failures| {
+            !it.error.is_temporary() && it.count >= MIN_FAILURES && it.since.elapsed() >= MIN_FAILURE_DURATION
+        };
+        // Overlapping attempts reach the count sooner. But a proxy whose servers are starting needs the time, not the count.
+        let one_round: Duration = failures.values().map(|it| it.took).sum();
+        let has_waited = failures.values().any(|it| it.took + it.since.elapsed() >= one_round * MIN_FAILURES);
+        let gives_up = failures.len() == servers && failures.values().all(is_permanent) && has_waited;
+        if gives_up { failures.values().next().map(|it| it.error.clone()) } else { None }
     }
 
     pub(super) fn record(&self, server: &str, error: ConnectError) {
+        self.record_after(server, error, Duration::ZERO);
+    }
+
+    /// Records the failure of an attempt that took this long, and that may have overlapped others.
+    pub(super) fn record_after(&self, server: &str, error: ConnectError, took: Duration) {
         let mut failures = self.failures.lock();
-        let before = failures.remove(server).filter(|(before, ..)| *before == error);
+        let before = failures.remove(server).filter(|before| before.error == error);
         let (count, since) =
-            before.map_or((1, Instant::now()), |(_, count, since)| (count.saturating_add(1), since));
+            before.map_or((1, Instant::now()), |before| (before.count.saturating_add(1), before.since));
         if count == 1 {
             tracing::warn!(%error, "a client cannot connect");
         }
-        failures.insert(server.to_owned(), (error, count, since));
+        failures.insert(server.to_owned(), Failures { error, count, since, took });
         drop(failures);
         self.changed.notify_waiters();
     }
 
     /// Restarts the time for which a server's failures must last before the client gives up.
     pub(super) fn postpone_giving_up(&self, server: &str) {
-        if let Some((.., since)) = self.failures.lock().get_mut(server) {
-            *since = Instant::now();
+        if let Some(failures) = self.failures.lock().get_mut(server) {
+            failures.since = Instant::now();
         }
     }
 

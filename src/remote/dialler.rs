@@ -135,7 +135,12 @@ impl NetworkDialler {
                     self.settings.attempts.postpone_giving_up(&server.address);
                 }
                 self.schedule.handle_failure(id, failure);
-                self.settings.attempts.record(&server.address, error);
+                match failure {
+                    Failure::Closed { after } => {
+                        self.settings.attempts.record_after(&server.address, error, after)
+                    }
+                    Failure::NotConnected => self.settings.attempts.record(&server.address, error),
+                }
                 Some(Dialled::Failed)
             }
         }

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use futures::channel::oneshot;
-use futures::future::{join_all, pending};
+use futures::future::{join, join_all, pending};
 use futures::{FutureExt as _, StreamExt as _};
 use parking_lot::Mutex;
 use quorate::Client;
@@ -399,6 +399,26 @@ fn slow_server_that_allows_one_connection_is_not_mistaken_for_a_different_protoc
             forward(worker).await
         });
         client(&world, &Routes::default(), "strict").await;
+    });
+}
+
+#[test]
+fn client_outwaits_a_proxy_that_holds_and_closes_connections_until_its_server_has_started() {
+    check(0..1, async |world: World| {
+        let routes = Routes::default();
+        let _replicas = ensemble(&world, &SERVERS[..1]).await;
+        relay(&world, "waiting", |_, mut worker| async move {
+            worker.read_exact(&mut [0; GREETING_LEN as usize]).await?;
+            sleep(seconds(5)).await;
+            Ok(())
+        });
+        routes.set_balancer("proxy", &["waiting"]);
+        let server_starts = async {
+            world.sleep(seconds(12)).await;
+            routes.set_balancer("proxy", &[SERVERS[0]]);
+        };
+        let (client, ()) = join(client(&world, &routes, "proxy"), server_starts).await;
+        assert_eq!(client.state(), SessionState::Connected);
     });
 }
 
