@@ -391,11 +391,16 @@ async fn send(
 ) -> Result<(), ServeError> {
     let (mut opened, mut write_timeout) = (Some(opened), HANDSHAKE_TIMEOUT);
     let mut batch = BytesMut::new();
+    let mut skips_replies = false;
     loop {
         let mut next = deliveries.next().await;
         let (mut is_closed, mut replies, mut events) = (false, 0, 0);
         let shown_before_batch = shown;
         while let Some(mut delivery) = next {
+            if skips_replies && matches!(delivery, Delivery::Reply(_)) {
+                next = deliveries.next().await;
+                continue;
+            }
             refuse_if_too_long(&mut delivery);
             match &mut delivery {
                 Delivery::Connected(connected) => {
@@ -420,10 +425,9 @@ async fn send(
         }
         // A full batch is the start of a backlog, which may take longer to send than the client's lease lasts.
         if batch.len() >= BATCH_LEN {
-            // No further heartbeat will be answered here. The client retries its requests at a different server.
-            if deliveries.close_reason() == Some(CloseReason::NotServing) {
-                return Ok(());
-            }
+            // No further heartbeat will be answered here, and the client retries its requests at a different server. It
+            // still gets its watch events, because that server may no longer remember them.
+            skips_replies = deliveries.close_reason() == Some(CloseReason::NotServing);
             let heartbeats = take_heartbeats(&mut deliveries, unanswered, shown_before_batch)?;
             if !heartbeats.is_empty() {
                 replies += heartbeats.len() as u64;
@@ -508,7 +512,7 @@ mod tests {
     use crate::peer::{Answer, SessionRequest};
     use crate::remote::greet;
     use crate::remote::tests::run;
-    use crate::types::{ClientId, ExpectedVersion, Write};
+    use crate::types::{ClientId, ExpectedVersion, WatchEvent, WatchEventKind, Write};
     use crate::{LocalEnsemble, Zxid};
 
     #[test]
@@ -537,34 +541,50 @@ mod tests {
         });
     }
 
-    /// Queues replies with these tags, zxids and sizes. Returns the tags and zxids in the order in which they are sent.
-    async fn sent_order(heartbeat: u64, replies: &[(u64, u64, usize)]) -> Vec<(u64, u64)> {
-        let client = ClientId::new(1);
-        let (connection, mut end) = Connection::pair(client, 1, 16);
-        for &(tag, zxid, len) in replies {
-            let result = Ok(Answer::Identities(vec![Identity::new("digest", &"x".repeat(len))]));
-            let reply = Reply { client, tag, zxid: Zxid::from_u64(zxid), result };
-            end.outbound.deliver(Delivery::Reply(reply)).unwrap();
+    fn reply(tag: u64, zxid: u64, len: usize) -> Delivery {
+        let result = Ok(Answer::Identities(vec![Identity::new("digest", &"x".repeat(len))]));
+        Delivery::Reply(Reply { client: ClientId::new(1), tag, zxid: Zxid::from_u64(zxid), result })
+    }
+
+    /// Queues these deliveries, and closes the connection. Returns what is sent before the close.
+    async fn sent(queued: Vec<Delivery>, heartbeat: u64, reason: CloseReason) -> Vec<Delivery> {
+        let (connection, mut end) = Connection::pair(ClientId::new(1), 1, 16);
+        for delivery in queued {
+            end.outbound.deliver(delivery).unwrap();
         }
-        end.outbound.close(CloseReason::Moved);
-        let (unanswered, mut sent) = (Unanswered::new(10), Vec::new());
+        end.outbound.close(reason);
+        let (unanswered, mut bytes) = (Unanswered::new(10), Vec::new());
         unanswered.heartbeats.lock().push(heartbeat);
-        send(&mut sent, connection.split().1, &unanswered, Zxid::from_u64(5), |_| (), |_, _| ())
+        send(&mut bytes, connection.split().1, &unanswered, Zxid::from_u64(5), |_| (), |_, _| ())
             .await
             .unwrap();
-        let (mut frames, mut order) = (FrameReader::new(&sent[..], IDLE_TIMEOUT), Vec::new());
-        while let Delivery::Reply(reply) = codec::decode_frame_shared(frames.next().await.unwrap()).unwrap() {
-            order.push((reply.tag, reply.zxid.as_u64()));
+        let (mut frames, mut sent) = (FrameReader::new(&bytes[..], IDLE_TIMEOUT), Vec::new());
+        loop {
+            match codec::decode_frame_shared(frames.next().await.unwrap()).unwrap() {
+                Delivery::Closed(_) => return sent,
+                delivery => sent.push(delivery),
+            }
         }
-        order
     }
 
     #[test]
     fn response_to_a_heartbeat_bypasses_only_a_backlog_and_then_shows_no_new_zxid() {
         run(async {
-            let behind = |len| [(1, 6, len), (2, 7, len), (3, 8, 0)];
-            assert_eq!(sent_order(3, &behind(10)).await, [(1, 6), (2, 7), (3, 8)]);
-            assert_eq!(sent_order(3, &behind(BATCH_LEN)).await, [(3, 5), (1, 6), (2, 7)]);
+            let behind = |len| vec![reply(1, 6, len), reply(2, 7, len), reply(3, 8, 0)];
+            assert_eq!(sent(behind(10), 3, CloseReason::Moved).await, behind(10));
+            let bypassed = [reply(3, 5, 0), reply(1, 6, BATCH_LEN), reply(2, 7, BATCH_LEN)];
+            assert!(sent(behind(BATCH_LEN), 3, CloseReason::Moved).await == bypassed);
+        });
+    }
+
+    #[test]
+    fn server_that_has_stopped_serving_sends_the_events_of_a_backlog_but_not_its_replies() {
+        run(async {
+            let path = "/a".parse().unwrap();
+            let event = WatchEvent { kind: WatchEventKind::Created, path, zxid: Zxid::from_u64(7) };
+            let (first, event) = (reply(1, 6, BATCH_LEN), Delivery::Watch(event));
+            let queued = vec![first.clone(), reply(2, 6, 0), event.clone(), reply(3, 7, 0)];
+            assert_eq!(sent(queued, 4, CloseReason::NotServing).await, [first, event]);
         });
     }
 
