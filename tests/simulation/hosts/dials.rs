@@ -425,7 +425,7 @@ fn client_outwaits_a_proxy_that_holds_and_closes_connections_until_its_server_ha
 /// The replicas' port runs at most 128 handshakes, and closes the oldest to make room.
 #[test]
 fn crowd_is_served_although_its_overlapping_dials_exceed_the_limit_of_handshakes() {
-    check_with(0..1, &with_round_trip(300), async |world: World| {
+    check_with(0..1, &with_round_trip(600), async |world: World| {
         let _replicas = ensemble(&world, &SERVERS[..1]).await;
         let crowd = async {
             let worker =
@@ -436,6 +436,6 @@ fn crowd_is_served_although_its_overlapping_dials_exceed_the_limit_of_handshakes
         };
         let (failure, took) = on_host(&world, crowd).await;
         assert_eq!(failure, Ok(None));
-        assert!(took < seconds(4), "{took:?}");
+        assert!(took < seconds(10), "{took:?}");
     });
 }
