@@ -214,7 +214,7 @@ pub enum EnsembleProblem {
     /// This server could not lead, and sat out while another one took over. It reports that until it has served for a minute.
     #[error(
         "server {server} could not lead, and another server has taken over: {cause}. Check its disk, and whether its network loses \
-         large packets, as with a wrong MTU"
+         large packets, as with a wrong MTU. If its log warns of a long step, lower `maxRequestWork` instead"
     )]
     #[non_exhaustive]
     CannotLead {
