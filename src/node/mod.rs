@@ -268,9 +268,7 @@ impl Node {
     ///
     /// Returns an error if the server has stopped.
     pub async fn status(&self) -> Result<Status, NodeStopped> {
-        let (sender, receiver) = oneshot::channel();
-        self.command(Command::Status(sender))?;
-        receiver.await.map_err(|_| NodeStopped)
+        self.ask(Command::Status).await
     }
 
     /// Returns whether an orchestrator may send requests to this server, and end the next one. Waits until the storage is
@@ -290,9 +288,7 @@ impl Node {
     }
 
     pub(crate) async fn why_not_serving(&self) -> Result<Option<NotServing>, NodeStopped> {
-        let (sender, receiver) = oneshot::channel();
-        self.command(Command::WhyNotServing(sender))?;
-        receiver.await.map_err(|_| NodeStopped)
+        self.ask(Command::WhyNotServing).await
     }
 
     pub(crate) fn host_state(&self) -> &Arc<HostState> {
@@ -352,13 +348,8 @@ impl Node {
     ) -> Result<Status, NodeStopped> {
         let mut status = self.status().await?;
         while !condition(&status) {
-            let (sender, receiver) = oneshot::channel();
-            self.command(Command::NextStatus(StatusWaiter {
-                known: Box::new(status),
-                is_same,
-                answer: sender,
-            }))?;
-            status = receiver.await.map_err(|_| NodeStopped)?;
+            let known = Box::new(status);
+            status = self.ask(|answer| Command::NextStatus(StatusWaiter { known, is_same, answer })).await?;
         }
         Ok(status)
     }
@@ -418,15 +409,11 @@ impl Node {
     ///
     /// Returns an error if the server has stopped.
     pub async fn problems(&self) -> Result<Vec<EnsembleProblem>, NodeStopped> {
-        let (sender, receiver) = oneshot::channel();
-        self.command(Command::Problems(sender))?;
-        receiver.await.map_err(|_| NodeStopped)
+        self.ask(Command::Problems).await
     }
 
     pub(crate) async fn free_bytes(&self) -> Option<u64> {
-        let (sender, receiver) = oneshot::channel();
-        self.command(Command::FreeBytes(sender)).ok()?;
-        receiver.await.ok()?
+        self.ask(Command::FreeBytes).await.ok()?
     }
 
     /// Returns the status of each of the host's machines: its version, and how long its calls take.
@@ -435,9 +422,7 @@ impl Node {
     ///
     /// Returns an error if the server has stopped.
     pub async fn machines(&self) -> Result<Vec<MachineStatus>, NodeStopped> {
-        let (sender, receiver) = oneshot::channel();
-        self.command(Command::Machines(sender))?;
-        receiver.await.map_err(|_| NodeStopped)
+        self.ask(Command::Machines).await
     }
 
     /// Returns the contents of the server, such as its sessions and watches. Waits until the storage is recovered.
@@ -446,9 +431,7 @@ impl Node {
     ///
     /// Returns an error if the server has stopped.
     pub async fn inspect(&self, detail: Detail) -> Result<Inspection, NodeStopped> {
-        let (sender, receiver) = oneshot::channel();
-        self.command(Command::Inspect(detail, sender))?;
-        let mut inspection = receiver.await.map_err(|_| NodeStopped)?;
+        let mut inspection = self.ask(|answer| Command::Inspect(detail, answer)).await?;
         for report in &mut inspection.sessions {
             report.ephemerals.sort_unstable();
         }
@@ -457,16 +440,12 @@ impl Node {
 
     /// Returns the metadata and a reader for a backup, or `None` if the server does not serve.
     pub(crate) async fn stored_state(&self) -> Result<Option<StoredState>, NodeStopped> {
-        let (sender, receiver) = oneshot::channel();
-        self.command(Command::Backup(sender))?;
-        receiver.await.map_err(|_| NodeStopped)
+        self.ask(Command::Backup).await
     }
 
     /// Reads the next part of a backup (`None` at the end), and hands the reader back for the next call.
     pub(crate) async fn read_state(&self, reader: StateReader) -> Result<StateRead, NodeStopped> {
-        let (sender, receiver) = oneshot::channel();
-        self.command(Command::ReadState(reader, sender))?;
-        receiver.await.map_err(|_| NodeStopped)
+        self.ask(|answer| Command::ReadState(reader, answer)).await
     }
 
     /// Returns whether the server was configured to run alone, so that no other can join it.
@@ -545,6 +524,13 @@ impl Node {
 
     fn target(&self) -> Target {
         Target { commands: Arc::downgrade(&self.commands), shared: Arc::clone(&self.shared) }
+    }
+
+    /// Sends a command to the driver, and waits for its answer.
+    async fn ask<T>(&self, command: impl FnOnce(oneshot::Sender<T>) -> Command) -> Result<T, NodeStopped> {
+        let (sender, receiver) = oneshot::channel();
+        self.command(command(sender))?;
+        receiver.await.map_err(|_| NodeStopped)
     }
 
     fn command(&self, command: Command) -> Result<(), NodeStopped> {
