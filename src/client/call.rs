@@ -12,7 +12,7 @@ use super::queued_call::{CallOutcome, Operation, OutcomeReceiver, QueuedCall};
 use super::shared::{DirectRead, Shared};
 use super::{Client, ClientError};
 
-use crate::node::{Clock, Sleep};
+use crate::node::{Clock, Sleep, Yield};
 use crate::peer::{Request, WatchRequest};
 
 /// A call to the quorum, as a future. It is issued when it is polled for the first time, and resolves with the
@@ -63,6 +63,8 @@ enum CallState {
     },
     /// Answered, but the task has yielded.
     Answered(CallOutcome),
+    /// Not issued, because the session has ended.
+    TooLate(Yield, ClientError),
     Failed(ClientError),
     Done,
 }
@@ -127,7 +129,7 @@ impl<T> Call<T> {
                     let shared = Arc::clone(client.shared());
                     self.state = match shared.issue(call) {
                         Ok(number) => CallState::Issued { shared, number, answer },
-                        Err(error) => CallState::Failed(error),
+                        Err(error) => CallState::TooLate(client.after_failure(), error),
                     };
                 }
                 CallState::Issued { shared, number, mut answer } => {
@@ -141,6 +143,13 @@ impl<T> Call<T> {
                     }
                 }
                 CallState::Answered(outcome) => return self.finish(context, outcome),
+                CallState::TooLate(mut pause, error) => {
+                    if pause.poll_unpin(context).is_ready() {
+                        return self.fail(error);
+                    }
+                    self.state = CallState::TooLate(pause, error);
+                    return Poll::Pending;
+                }
                 CallState::Failed(error) => return self.fail(error),
                 CallState::Done => return Poll::Pending,
             }
@@ -217,7 +226,7 @@ impl<T> fmt::Debug for Call<T> {
             _ if self.composed.is_some() => "Call(under way)",
             CallState::New { .. } => "Call(not issued)",
             CallState::Issued { .. } | CallState::Answered(_) => "Call(under way)",
-            CallState::Failed(_) | CallState::Done => "Call(done)",
+            CallState::TooLate(..) | CallState::Failed(_) | CallState::Done => "Call(done)",
         })
     }
 }
@@ -235,6 +244,11 @@ impl Client {
             return None;
         };
         self.handle.shared.read_directly(&*self.handle.clock, request)
+    }
+
+    /// Counts a call that fails because the session has ended. Await the result, so that a retry loop yields to its executor.
+    pub(crate) fn after_failure(&self) -> Yield {
+        self.handle.spin_guard.after_failure()
     }
 
     fn deadline(&self) -> Deadline {

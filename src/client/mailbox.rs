@@ -4,10 +4,15 @@ use std::task::{Context, Poll, Waker};
 
 use parking_lot::{Mutex, MutexGuard};
 
+use crate::node::SpinGuard;
+
 /// A bounded queue from the driver to one reader. The writer never waits. While the queue is full, new items go to a
 /// single overflow slot, which keeps only the latest. The reader gets that item after all others.
 #[derive(Debug)]
-pub(super) struct Mailbox<T>(Arc<Mutex<MailboxState<T>>>);
+pub(super) struct Mailbox<T> {
+    state: Arc<Mutex<MailboxState<T>>>,
+    spin_guard: SpinGuard,
+}
 
 #[derive(Debug)]
 struct MailboxState<T> {
@@ -22,12 +27,12 @@ impl<T> Mailbox<T> {
     pub(super) fn new(capacity: usize) -> Self {
         let inner =
             MailboxState { queue: VecDeque::new(), capacity, last: None, closed: false, reader: None };
-        Self(Arc::new(Mutex::new(inner)))
+        Self { state: Arc::new(Mutex::new(inner)), spin_guard: SpinGuard::default() }
     }
 
     /// Adds an item. If the queue is full, stores `fold(item)` in the overflow slot instead.
     pub(super) fn push(&self, item: T, fold: impl FnOnce(T) -> T) {
-        let mut inner = self.0.lock();
+        let mut inner = self.state.lock();
         if inner.last.is_some() || inner.queue.len() >= inner.capacity {
             inner.last = Some(fold(item));
         } else {
@@ -38,17 +43,20 @@ impl<T> Mailbox<T> {
 
     /// Closes the queue. The reader still gets the items that are in it.
     pub(super) fn close(&self) {
-        let mut inner = self.0.lock();
+        let mut inner = self.state.lock();
         inner.closed = true;
         Self::wake(inner);
     }
 
     pub(super) fn poll_next(&self, context: &mut Context<'_>) -> Poll<Option<T>> {
-        let mut inner = self.0.lock();
+        let mut inner = self.state.lock();
         let next = inner.queue.pop_front();
         match next.or_else(|| inner.last.take()) {
             Some(item) => Poll::Ready(Some(item)),
-            None if inner.closed => Poll::Ready(None),
+            None if inner.closed => {
+                drop(inner);
+                self.spin_guard.poll_item(context, None)
+            }
             None => {
                 inner.reader = Some(context.waker().clone());
                 Poll::Pending
@@ -58,7 +66,7 @@ impl<T> Mailbox<T> {
 
     /// Returns whether all other clones of this mailbox were dropped.
     pub(super) fn is_orphaned(&self) -> bool {
-        Arc::strong_count(&self.0) == 1
+        Arc::strong_count(&self.state) == 1
     }
 
     fn wake(mut inner: MutexGuard<'_, MailboxState<T>>) {
@@ -72,6 +80,6 @@ impl<T> Mailbox<T> {
 
 impl<T> Clone for Mailbox<T> {
     fn clone(&self) -> Self {
-        Self(Arc::clone(&self.0))
+        Self { state: Arc::clone(&self.state), spin_guard: SpinGuard::default() }
     }
 }

@@ -92,7 +92,7 @@ use turns::Turns;
 use watch::Dropped;
 
 use crate::load::Load;
-use crate::node::{Clock, Connector, HostState};
+use crate::node::{Clock, Connector, HostState, SpinGuard};
 use crate::peer::{Answer, Request};
 use crate::types::{
     Acl, Conditions, Credentials, ExpectedVersion, Identity, Password, Read, ReadResult, RequestPath,
@@ -140,6 +140,7 @@ struct Handle {
     host_state: OnceLock<Arc<HostState>>,
     turns: Turns,
     lines: Lines,
+    spin_guard: Arc<SpinGuard>,
     observer: Observer,
 }
 
@@ -205,6 +206,7 @@ impl Client {
             host_state: OnceLock::new(),
             turns: Turns::default(),
             lines: Lines::default(),
+            spin_guard: Arc::default(),
             observer: driver.observer.clone(),
         });
         Ok((Self { handle, timeout: None, default_acl: None, keeps_parents: false, _handler: None }, driver))
@@ -270,7 +272,11 @@ impl Client {
     ///
     /// Returns an error if the session has ended.
     pub async fn connected(&self) -> Result<SessionId, ClientError> {
-        self.handle.shared.connected().await
+        let connected = self.handle.shared.connected().await;
+        if connected.is_err() {
+            self.after_failure().await;
+        }
+        connected
     }
 
     /// Returns the current state of the session.

@@ -63,6 +63,10 @@ impl Client {
         mode: CreateMode,
     ) -> Result<OwnedNode, ClientError> {
         let create = |parents| self.create_owned(parents, path.into(), data, mode);
+        // The read below is polled twice in a row, which would swallow the yield of a failed call.
+        if self.state().is_final() {
+            return create(Vec::new()).await;
+        }
         let parent = path.parent().unwrap_or_else(ZnodePath::root);
         let mut missing = pin!(self.missing_parents(&parent));
         let first = match poll_immediate(&mut missing).await {

@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
 use std::pin::Pin;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
 use futures::future::try_join3;
@@ -14,6 +14,7 @@ use futures::{FutureExt as _, Stream, StreamExt as _};
 
 use super::{Client, ClientError, Walk, WatchItem, WatchStream};
 
+use crate::node::SpinGuard;
 use crate::peer::{Answer, ReadLevel};
 use crate::types::{ErrorCode, Identity, NodeChange, Query, RequestPath, ZnodePath, Zxid};
 
@@ -45,13 +46,16 @@ impl Client {
             let (item, follower) = next_item(&client, &path, follower).await?;
             Ok(Some((item, (client, path, follower))))
         });
-        Subtree(items.boxed())
+        Subtree { items: items.boxed(), spin_guard: SpinGuard::default() }
     }
 }
 
 /// A `Stream` of a subtree and its changes. It continues across reconnects, and ends after an error.
 #[must_use = "nothing is read unless the stream is polled"]
-pub struct Subtree(BoxStream<'static, Result<SubtreeItem, ClientError>>);
+pub struct Subtree {
+    items: BoxStream<'static, Result<SubtreeItem, ClientError>>,
+    spin_guard: SpinGuard,
+}
 
 /// An item of a [`Subtree`].
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -79,7 +83,7 @@ pub struct Value {
 impl Subtree {
     /// Returns the next item, or `None` after an error. Dropping the future loses nothing.
     pub async fn next(&mut self) -> Option<Result<SubtreeItem, ClientError>> {
-        self.0.next().await
+        std::future::poll_fn(|context| self.poll_next_unpin(context)).await
     }
 }
 
@@ -87,7 +91,8 @@ impl Stream for Subtree {
     type Item = Result<SubtreeItem, ClientError>;
 
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        self.0.poll_next_unpin(context)
+        let item = ready!(self.items.poll_next_unpin(context));
+        self.spin_guard.poll_item(context, item)
     }
 }
 

@@ -1,13 +1,13 @@
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 
 use futures::channel::mpsc;
 use futures::{Stream, StreamExt as _};
 use tracing::{debug, error, info, warn};
 
-use super::queue;
+use super::{SpinGuard, queue};
 
 use crate::peer::PeerEvent;
 use crate::storage::removed_entries_file_name;
@@ -20,12 +20,13 @@ use crate::zab::CONFLICT_HELP;
 pub struct Events {
     queue: mpsc::Receiver<PeerEvent>,
     pub(super) lost: Arc<AtomicU64>,
+    spin_guard: SpinGuard,
 }
 
 impl Events {
     /// Returns the next event, or `None` when the server has stopped.
     pub async fn next(&mut self) -> Option<PeerEvent> {
-        self.queue.next().await
+        std::future::poll_fn(|context| self.poll_next_unpin(context)).await
     }
 
     /// Returns how many events were dropped so far because the queue was full.
@@ -39,7 +40,8 @@ impl Stream for Events {
     type Item = PeerEvent;
 
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<PeerEvent>> {
-        self.queue.poll_next_unpin(context)
+        let event = ready!(self.queue.poll_next_unpin(context));
+        self.spin_guard.poll_item(context, event)
     }
 }
 
@@ -72,7 +74,8 @@ impl EventSink {
 pub(super) fn channel(capacity: usize) -> (Events, EventSink) {
     let (sender, receiver) = queue(capacity);
     let lost = Arc::new(AtomicU64::new(0));
-    (Events { queue: receiver, lost: Arc::clone(&lost) }, EventSink { queue: sender, lost })
+    let events = Events { queue: receiver, lost: Arc::clone(&lost), spin_guard: SpinGuard::default() };
+    (events, EventSink { queue: sender, lost })
 }
 
 /// Logs an event. The level is `info` for events of interest to operators, `warn` or `error` for problems, and `debug`

@@ -30,6 +30,7 @@ pub(crate) mod manual_clock;
 mod monitor;
 mod priority;
 mod recovery;
+mod spin_guard;
 mod stored_state;
 #[cfg(test)]
 mod tests;
@@ -64,6 +65,7 @@ pub use events::Events;
 pub(crate) use host_state::Readiness;
 pub(crate) use host_state::{HostState, ShardEvent};
 pub use monitor::Monitor;
+pub(crate) use spin_guard::{SpinGuard, Yield};
 pub(crate) use stored_state::{StatePart, StateReader, StoredState};
 
 use cluster_guard::ClusterGuard;
@@ -125,6 +127,7 @@ struct Shared {
     /// The problems that a replica with seeds has found outside its server.
     problems: Mutex<Vec<EnsembleProblem>>,
     host_state: Arc<HostState>,
+    spin_guard: Arc<SpinGuard>,
     voters_listener: OnceLock<VotersListener>,
     /// Counts and limits the unsent bytes, summed over all clients.
     unsent: Arc<Budget>,
@@ -194,6 +197,7 @@ impl Node {
             awaits_readiness: AtomicBool::new(config.peer.list_is_only_initial),
             problems: Mutex::default(),
             host_state: Arc::default(),
+            spin_guard: Arc::default(),
             voters_listener: OnceLock::new(),
             unsent: Budget::new(config.unsent_len),
             idle: idle.clone(),
@@ -529,7 +533,10 @@ impl Node {
     /// Sends a command to the driver, and waits for its answer.
     async fn ask<T>(&self, command: impl FnOnce(oneshot::Sender<T>) -> Command) -> Result<T, NodeStopped> {
         let (sender, receiver) = oneshot::channel();
-        self.command(command(sender))?;
+        if self.command(command(sender)).is_err() {
+            self.shared.spin_guard.after_failure().await;
+            return Err(NodeStopped);
+        }
         receiver.await.map_err(|_| NodeStopped)
     }
 

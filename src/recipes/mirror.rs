@@ -3,12 +3,13 @@ use std::fmt;
 use std::future::poll_fn;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 
 use futures::stream::{self, Stream};
 use parking_lot::Mutex;
 
 use crate::client::{Client, NodeData, SessionState};
+use crate::node::SpinGuard;
 use crate::types::ZnodePath;
 
 use super::RecipeError;
@@ -132,7 +133,8 @@ impl Mirror {
             let change = updater.next().await?;
             Ok(Some((change, updater)))
         });
-        Ok((Self { client: client.clone(), copy }, MirrorChanges(Box::pin(changes))))
+        let changes = MirrorChanges { changes: Box::pin(changes), spin_guard: SpinGuard::default() };
+        Ok((Self { client: client.clone(), copy }, changes))
     }
 }
 
@@ -142,12 +144,15 @@ impl Mirror {
 /// The stream ends with an error, usually because the session has ended. The mirror then keeps its last state. Dropping
 /// the stream removes its watch.
 #[must_use = "the mirror is only updated while its changes are polled"]
-pub struct MirrorChanges(Pin<Box<dyn Stream<Item = Result<MirrorChange, RecipeError>> + Send>>);
+pub struct MirrorChanges {
+    changes: Pin<Box<dyn Stream<Item = Result<MirrorChange, RecipeError>> + Send>>,
+    spin_guard: SpinGuard,
+}
 
 impl MirrorChanges {
     /// Returns the next change, or `None` after an error. Dropping the future loses no change.
     pub async fn next(&mut self) -> Option<Result<MirrorChange, RecipeError>> {
-        poll_fn(|context| self.0.as_mut().poll_next(context)).await
+        poll_fn(|context| Pin::new(&mut *self).poll_next(context)).await
     }
 }
 
@@ -155,7 +160,8 @@ impl Stream for MirrorChanges {
     type Item = Result<MirrorChange, RecipeError>;
 
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        self.0.as_mut().poll_next(context)
+        let change = ready!(self.changes.as_mut().poll_next(context));
+        self.spin_guard.poll_item(context, change)
     }
 }
 

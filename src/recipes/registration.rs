@@ -3,6 +3,7 @@ use std::convert::Infallible;
 use std::error::Error;
 use std::future::Future;
 use std::pin::pin;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -11,6 +12,7 @@ use futures::future::{BoxFuture, Either, select};
 use futures::{FutureExt as _, StreamExt as _};
 
 use crate::client::{Client, ClientError, OneShotWatch};
+use crate::node::SpinGuard;
 use crate::types::{CreateMode, ErrorCode, ExpectedVersion, PathError, SessionId, Stat, ZnodePath};
 
 use super::RecipeError;
@@ -58,6 +60,7 @@ pub struct Registration {
     /// Sending on this channel, or dropping it, stops the driver. `remove` sends the sender of a second channel. The
     /// driver drops that sender to signal that the node is deleted.
     stop: oneshot::Sender<oneshot::Sender<Infallible>>,
+    spin_guard: Arc<SpinGuard>,
 }
 
 /// The future that maintains the node of a [`Registration`]: spawn it on any executor. It ends when the registration is
@@ -97,7 +100,7 @@ impl Registration {
             was_registered: false,
             sessions: BTreeSet::new(),
         };
-        Ok((Self { updates, stop }, state.drive(stopped).boxed()))
+        Ok((Self { updates, stop, spin_guard: Arc::default() }, state.drive(stopped).boxed()))
     }
 
     /// Waits until the node exists.
@@ -131,8 +134,9 @@ impl Registration {
 
     async fn update(&self, data: Option<Bytes>) -> Result<(), RecipeError> {
         let (done, outcome) = oneshot::channel();
-        // Fails only if the driver has ended. In that case `done` is dropped too, so awaiting `outcome` fails.
-        drop(self.updates.unbounded_send(Update { data, done }));
+        if self.updates.unbounded_send(Update { data, done }).is_err() {
+            self.spin_guard.after_failure().await;
+        }
         outcome.await.unwrap_or(Err(RecipeError::Ended))
     }
 }

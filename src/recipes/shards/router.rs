@@ -79,7 +79,11 @@ impl Router {
         let deadline = client.clock().now().time + timeout;
         loop {
             let (route, now) = (self.route(key.as_ref()), client.clock().now().time);
-            if !matches!(route, Route::Nobody) || deadline <= now || client.state().is_final() {
+            if client.state().is_final() {
+                client.after_failure().await;
+                return route;
+            }
+            if !matches!(route, Route::Nobody) || deadline <= now {
                 return route;
             }
             client.clock().sleep_until(deadline.min(now + pause)).await;
