@@ -12,9 +12,10 @@ pub(crate) const ENDING_PATIENCE: Duration = Duration::from_millis(1_500);
 /// Runs `work` with a client from `open`, and runs it again with a new client each time the session expires.
 ///
 /// The future of `work` is dropped when its session has expired, and with it all guards and recipes. So write the
-/// coordination as if there was only one session. Tasks that `work` has spawned are not dropped; their calls fail.
+/// coordination as if there was only one session. Tasks that `work` has spawned are not dropped; their calls fail. If `work`
+/// notices the expiry first and returns, its result is discarded, even if it is `Ok`.
 ///
-/// When `work` returns for another reason, its session is closed, and this returns its result.
+/// When `work` returns while its session lives, the session is closed, and this returns the result.
 ///
 /// ```no_run
 /// # use quorate::Client;
@@ -62,8 +63,9 @@ where
             Either::Left((result, _)) => Some(result),
             Either::Right(_) => None,
         };
-        if let Some(result) =
-            result.filter(|result| result.is_ok() || client.state() != SessionState::Expired)
+        // Even `Ok` may be due to the expiry, which ends every `while let` loop over a stream.
+        if let Some(result) = result
+            && client.state() != SessionState::Expired
         {
             return Ok((client, result));
         }

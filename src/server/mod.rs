@@ -15,7 +15,7 @@ mod tests;
 mod visitors;
 
 use std::fmt;
-use std::future::ready;
+use std::future::{pending, ready};
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
@@ -171,17 +171,18 @@ impl Server {
     ) -> Result<Result<T, E>, StopReason> {
         let sessions = async {
             let (client, result) = until_result(|| ready(self.coordinating_client()), work).await?;
+            let is_suspect = result.is_err() || client.state().is_final();
             self.closing.close(client).await;
+            // The calls of a stopped server fail, and its streams end, before the reason is known.
+            if is_suspect && self.node.status().await.is_err() {
+                pending::<()>().await;
+            }
             Ok::<_, ClientError>(result)
         };
         tokio::select! {
             biased;
             reason = self.stopped() => Err(reason),
-            result = sessions => match result {
-                // The clients of a stopped server fail before its reason is known.
-                Ok(Err(_)) if self.node.status().await.is_err() => Err(self.stopped().await),
-                result => Ok(result.unwrap_or_else(|error| Err(error.into()))),
-            },
+            result = sessions => Ok(result.unwrap_or_else(|error| Err(error.into()))),
         }
     }
 
