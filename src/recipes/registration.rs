@@ -11,12 +11,13 @@ use futures::channel::{mpsc, oneshot};
 use futures::future::{BoxFuture, Either, select};
 use futures::{FutureExt as _, StreamExt as _};
 
-use crate::client::{Client, ClientError, OneShotWatch};
+use crate::client::{Client, ClientError, OneShotWatch, SessionState};
 use crate::node::SpinGuard;
 use crate::types::{CreateMode, ErrorCode, ExpectedVersion, PathError, SessionId, Stat, ZnodePath};
 
 use super::RecipeError;
 use super::recheck::changed;
+use super::sessions::open_live;
 
 /// The delay before a retry, after a session was lost or a server was overloaded.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
@@ -185,7 +186,7 @@ impl RegistrationState {
         loop {
             let client = match self.client.clone() {
                 Some(client) => client,
-                None => match (self.open)().await {
+                None => match open_live(&mut self.open, SessionState::is_final).await {
                     Ok(client) => self.client.insert(client).clone(),
                     Err(error) => return error,
                 },

@@ -9,6 +9,9 @@ use crate::client::{Client, SessionState};
 /// How long a process that is ending waits for a quorum. A change of the leader takes less.
 pub(crate) const ENDING_PATIENCE: Duration = Duration::from_millis(1_500);
 
+/// The delay before `open` is called again, after it has returned no usable client.
+pub(super) const REOPEN_DELAY: Duration = Duration::from_millis(100);
+
 /// Runs `work` with a client from `open`, and runs it again with a new client each time the session expires.
 ///
 /// The future of `work` is dropped when its session has expired, and with it all guards and recipes. So write the
@@ -58,7 +61,7 @@ where
     Work: Future<Output = Result<T, E>>,
 {
     loop {
-        let client = open().await?;
+        let client = open_live(&mut open, |state| state == SessionState::Expired).await?;
         let result = match select(pin!(work(client.clone())), expiry(&client)).await {
             Either::Left((result, _)) => Some(result),
             Either::Right(_) => None,
@@ -71,6 +74,27 @@ where
         }
         tracing::warn!(session = ?client.session_id(), "the session has expired; its work starts again in a new one");
     }
+}
+
+/// Calls `open` until it returns a client whose session has not ended. An `open` that clones one client never does, but one that
+/// reads a shared variable may.
+pub(super) async fn open_live<E, Opening: Future<Output = Result<Client, E>>>(
+    mut open: impl FnMut() -> Opening,
+    has_ended: fn(SessionState) -> bool,
+) -> Result<Client, E> {
+    let mut client = open().await?;
+    if has_ended(client.state()) {
+        tracing::warn!(
+            session = ?client.session_id(),
+            "`open` returned a client whose session has already ended, so the work cannot restart. `open` must create a new \
+             client at each call, instead of cloning one"
+        );
+    }
+    while has_ended(client.state()) {
+        client.clock().sleep_until(client.clock().now().time + REOPEN_DELAY).await;
+        client = open().await?;
+    }
+    Ok(client)
 }
 
 /// Waits until the session has expired. Never completes if it is closed instead.
