@@ -23,6 +23,7 @@ mod entries;
 mod error;
 mod lease;
 pub(crate) mod lines;
+mod lost_guards;
 mod machine;
 mod mailbox;
 mod members;
@@ -69,6 +70,7 @@ pub use created::Created;
 pub use driver::ClientDriver;
 pub use entries::Entries;
 pub use error::ClientError;
+pub(crate) use lost_guards::LostMark;
 pub use multi::Multi;
 pub use options::ClientOptions;
 pub(crate) use owned_node::OwnedNode;
@@ -82,6 +84,7 @@ pub use watch::{OneShotWatch, WatchStream};
 pub use writes::{Create, CreateIfAbsent, Delete, DeleteTree, SetAcl, SetData};
 
 use lines::Lines;
+use lost_guards::LostGuards;
 use machine::SessionMachine;
 use mailbox::Mailbox;
 use observer::Observer;
@@ -140,6 +143,7 @@ struct Handle {
     host_state: OnceLock<Arc<HostState>>,
     turns: Turns,
     lines: Lines,
+    lost_guards: LostGuards,
     spin_guard: Arc<SpinGuard>,
     observer: Observer,
 }
@@ -206,6 +210,7 @@ impl Client {
             host_state: OnceLock::new(),
             turns: Turns::default(),
             lines: Lines::default(),
+            lost_guards: LostGuards::default(),
             spin_guard: Arc::default(),
             observer: driver.observer.clone(),
         });

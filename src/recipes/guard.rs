@@ -1,12 +1,13 @@
 use std::future::IntoFuture as _;
 use std::ops::Deref;
 use std::pin::pin;
+use std::sync::OnceLock;
 use std::time::Duration;
 
 use futures::FutureExt as _;
 use futures::future::{BoxFuture, Either, Shared, join, select};
 
-use crate::client::{Client, ClientError, Created, Multi, SendCommand, WatchItem};
+use crate::client::{Client, ClientError, Created, LostMark, Multi, SendCommand, WatchItem};
 use crate::types::{ErrorCode, ExpectedVersion, Refusal, WatchEventKind, WriteResult, ZnodePath, Zxid};
 
 use super::RecipeError;
@@ -26,6 +27,8 @@ pub struct Guard {
     token: Zxid,
     /// Waits for the loss, and then keeps it. All calls of `lost` share this future, and therefore one watch.
     loss: Shared<BoxFuture<'static, Loss>>,
+    /// Set once the holder has been told of a loss.
+    lost_mark: OnceLock<LostMark>,
 }
 
 /// Why a [`Guard`] was lost.
@@ -42,7 +45,7 @@ pub enum Loss {
 impl Guard {
     pub(super) fn new(place: Place) -> Self {
         let loss = loss(place.client().without_timeout(), place.node().clone()).boxed().shared();
-        Self { token: place.node().stat.czxid, place, loss }
+        Self { token: place.node().stat.czxid, place, loss, lost_mark: OnceLock::new() }
     }
 
     /// Replaces the guard's node by one with `to` instead of `from` in its name, in one transaction. The new node has
@@ -100,7 +103,14 @@ impl Guard {
     /// The first call begins to watch the guard's node, and the watch stays when the future is dropped. So each turn of a
     /// `select!` loop may call this again. A loss is final: later calls return it at once, even if the session has survived.
     pub async fn lost(&self) -> Loss {
-        self.loss.clone().await
+        let loss = self.loss.clone().await;
+        self.mark_lost();
+        loss
+    }
+
+    /// Lets the client log an error if one of its requests waits behind this guard.
+    pub(super) fn mark_lost(&self) {
+        self.lost_mark.get_or_init(|| self.place.client().mark_lost(self.path()));
     }
 
     /// Writes in one transaction, only if the guard is still held.

@@ -93,7 +93,11 @@ impl Lock {
         let mut place = Place::join(client, path, kind.markers(), name).await?;
         loop {
             let names = names(client, path).await?;
-            match verdict(&names, place.path().name()).ok_or_else(|| place.removed())? {
+            let next = verdict(&names, place.path().name()).ok_or_else(|| place.removed())?;
+            if next != Verdict::Hold {
+                client.report_lost_guards(path, &names);
+            }
+            match next {
                 Verdict::Hold => return Ok(Guard::new(place)),
                 Verdict::WaitFor(previous) => {
                     let previous = path.join(previous)?;
@@ -123,6 +127,7 @@ impl Lock {
         if verdict(&names, place.path().name()).ok_or_else(|| place.removed())? == Verdict::Hold {
             return Ok(Some(Guard::new(place)));
         }
+        self.client.report_lost_guards(&self.path, &names);
         place.leave().await?;
         Ok(None)
     }

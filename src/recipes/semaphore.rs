@@ -3,7 +3,7 @@ use std::time::Duration;
 use crate::client::Client;
 use crate::types::{PathError, ZnodePath};
 
-use super::place::{NameMarkers, Place, within};
+use super::place::{NameMarkers, Place, names, within};
 use super::{Guard, Lock, RecipeError};
 
 /// The marker in the node names of Curator's permits.
@@ -62,6 +62,7 @@ impl Semaphore {
     ///
     /// Returns an error if the session ends, or if the servers refuse a request.
     pub async fn acquire(&self) -> Result<Guard, RecipeError> {
+        self.report_lost_permits().await?;
         let _turn = self.turn.acquire().await?;
         let place = Place::join(&self.turn.client, &self.leases, PERMIT, &self.turn.name).await?;
         place.wait_for_fewer(self.permits, PERMIT).await?;
@@ -91,6 +92,19 @@ impl Semaphore {
             return Ok(Some(Guard::new(place)));
         }
         place.leave().await?;
+        self.report_lost_permits().await?;
         Ok(None)
+    }
+
+    /// Logs the lost permits that this client has not dropped, if no permit is free.
+    async fn report_lost_permits(&self) -> Result<(), RecipeError> {
+        let client = &self.turn.client;
+        if client.has_lost_guard_below(&self.leases) {
+            let holders = names(client, &self.leases).await?;
+            if holders.len() >= self.permits {
+                client.report_lost_guards(&self.leases, &holders);
+            }
+        }
+        Ok(())
     }
 }

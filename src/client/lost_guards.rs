@@ -1,0 +1,57 @@
+//! The guards of a client that were reported as lost, but not dropped.
+//!
+//! Such a guard keeps its node while the session lives, so that a late fenced write still succeeds and no other task of the client
+//! shares the lock. But a task that acquires again before it drops the guard waits for itself, and all other contenders wait too.
+
+use std::collections::BTreeSet;
+
+use parking_lot::Mutex;
+
+use super::Client;
+
+use crate::types::ZnodePath;
+
+/// The nodes of the guards, until they are logged.
+#[derive(Default)]
+pub(super) struct LostGuards(Mutex<BTreeSet<ZnodePath>>);
+
+/// Marks a guard as lost until this is dropped.
+#[derive(Debug)]
+pub(crate) struct LostMark {
+    client: Client,
+    node: ZnodePath,
+}
+
+impl Client {
+    pub(crate) fn mark_lost(&self, node: &ZnodePath) -> LostMark {
+        self.handle.lost_guards.0.lock().insert(node.clone());
+        LostMark { client: self.clone(), node: node.clone() }
+    }
+
+    pub(crate) fn has_lost_guard_below(&self, parent: &ZnodePath) -> bool {
+        self.handle.lost_guards.0.lock().iter().any(|node| node.parent().as_ref() == Some(parent))
+    }
+
+    /// Logs an error for each lost guard among the `children` of `parent`, but only once. Call this when a request must wait there.
+    pub(crate) fn report_lost_guards(&self, parent: &ZnodePath, children: &[Box<str>]) {
+        let is_in_the_way = |node: &&ZnodePath| {
+            node.parent().as_ref() == Some(parent) && children.iter().any(|name| **name == *node.name())
+        };
+        let lost = &self.handle.lost_guards.0;
+        let in_the_way: Vec<_> = lost.lock().iter().filter(is_in_the_way).cloned().collect();
+        for node in in_the_way {
+            lost.lock().remove(&node);
+            tracing::error!(
+                node = ?node.as_str(),
+                "a request is waiting behind a lost guard of the same client, and so is every other contender. A lost guard keeps \
+                 its node while the session lives, so drop the guard before you acquire again"
+            );
+        }
+    }
+}
+
+impl Drop for LostMark {
+    fn drop(&mut self) {
+        self.client.handle.lost_guards.0.lock().remove(&self.node);
+    }
+}
