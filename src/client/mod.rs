@@ -59,7 +59,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::channel::mpsc::{self, UnboundedSender};
-use futures::future::{BoxFuture, select};
+use futures::future::select;
 
 pub(crate) use crate::node::ShardEvent;
 pub use crate::types::digest_identity;
@@ -138,7 +138,7 @@ struct Handle {
     options: ClientOptions,
     clock: Arc<dyn Clock>,
     dropped: UnboundedSender<Dropped>,
-    background: UnboundedSender<BoxFuture<'static, ()>>,
+    background: UnboundedSender<background::Task>,
     /// That of the server that has started this client.
     host_state: OnceLock<Arc<HostState>>,
     turns: Turns,

@@ -102,7 +102,8 @@ impl<T: DeserializeOwned> Config<T> {
         T: Send + Sync + 'static,
     {
         let (config, mut changes) = Self::open_or_initial(client, path, initial).await?;
-        let updating = client.in_background(async move {
+        let path = changes.source.path.clone();
+        let updating = client.update_in_background("Config", path, async move {
             while let Some(change) = changes.next().await {
                 if let Err(error) = change {
                     tracing::warn!(%error, "the configuration keeps its value");

@@ -44,7 +44,7 @@ impl Shards {
         self.prepare().await?;
         let path = self.node("owners")?;
         let (owners, mut changes) = Mirror::of_children(&self.client, &path).await?;
-        let updating = self.client.in_background(async move {
+        let updating = self.client.update_in_background("Router", self.path.clone(), async move {
             while let Some(change) = changes.next().await {
                 if let Err(error) = change {
                     tracing::warn!(%error, "a router for shards is no longer updated");
