@@ -173,6 +173,10 @@ impl RegistrationState {
             Either::Left((error, _)) => (Err(error), None),
             Either::Right((removing, _)) => (Ok(()), removing.ok()),
         };
+        // The driver is usually spawned, so nobody may look at its result.
+        if let Err(error) = &end {
+            tracing::warn!(path = ?self.path.as_str(), error = ?error.to_string(), "a registration has ended");
+        }
         // Closing the session deletes the node, even if its creation is still under way.
         if let Some(client) = self.client.take() {
             drop(client.close().await);

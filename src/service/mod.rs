@@ -172,7 +172,7 @@ impl<T: Send + Sync + 'static> ServiceHandle<T> {
     /// # Errors
     ///
     /// Returns an error if the server cannot start or has stopped, or if `set_up` or a task of the session has failed or panicked. The server
-    /// has then stopped too.
+    /// has then stopped too. The error is also logged.
     pub async fn run<F: Future<Output = Result<T, BoxError>>>(
         &self,
         mut builder: ServerBuilder,
@@ -204,11 +204,13 @@ impl<T: Send + Sync + 'static> ServiceHandle<T> {
             stopping.cancel();
             pending().await
         };
-        tokio::select! {
+        let ended = tokio::select! {
             biased;
             ended = signal => ended,
             ended = life => ended,
-        }
+        };
+        // If this future was spawned, nobody may look at its result.
+        ended.inspect_err(|error| tracing::error!(error = ?error.to_string(), "the service has stopped because of an error"))
     }
 
     /// Runs one session after the other, until the shutdown or a failure.
