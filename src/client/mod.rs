@@ -43,6 +43,8 @@ mod subscription;
 mod subscriptions;
 mod subtree;
 mod turns;
+#[cfg(feature = "tokio-no-provider")]
+pub(crate) mod unavailable;
 mod walk;
 mod watch;
 mod window;

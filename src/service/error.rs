@@ -8,14 +8,6 @@ use crate::server::{StartError, StopReason};
 /// Any error of the host's code.
 pub type BoxError = Box<dyn Error + Send + Sync>;
 
-/// A [service](super::ServiceHandle) has no session at the moment. Another replica may have one.
-///
-/// With the feature `http`, `?` turns this into the status 503.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Error)]
-#[error("the service starts, stops or has no quorum; try again, or try another replica")]
-#[non_exhaustive]
-pub struct Unavailable;
-
 /// Why a [service](super::ServiceHandle) has ended before its shutdown.
 #[derive(Error)]
 #[non_exhaustive]
@@ -35,12 +27,5 @@ pub enum ServiceError {
 impl fmt::Debug for ServiceError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Display::fmt(self, f)
-    }
-}
-
-#[cfg(feature = "http-no-provider")]
-impl From<Unavailable> for http::StatusCode {
-    fn from(Unavailable: Unavailable) -> Self {
-        Self::SERVICE_UNAVAILABLE
     }
 }

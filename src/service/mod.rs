@@ -44,11 +44,12 @@ use crate::recipes::BackOff;
 use crate::server::{Certificates, Departure, Server, ServerBuilder, StartError};
 use crate::transport::links::check_runtime;
 
-pub use self::error::{BoxError, ServiceError, Unavailable};
+pub use self::error::{BoxError, ServiceError};
 #[cfg(feature = "http-no-provider")]
 pub use self::layer::{DrainBody, DrainLayer, DrainService};
 pub use self::session::SessionScope;
 pub use self::shutdown::shutdown_signal;
+pub use crate::client::unavailable::Unavailable;
 
 /// A handle to a service, for its request handlers. It outlives sessions, and is cheap to clone.
 ///
