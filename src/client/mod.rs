@@ -56,6 +56,7 @@ mod tests;
 use std::fmt;
 use std::future::IntoFuture;
 use std::pin::pin;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -143,6 +144,7 @@ struct Handle {
     background: UnboundedSender<background::Task>,
     /// That of the server that has started this client.
     host_state: OnceLock<Arc<HostState>>,
+    belongs_to_service: AtomicBool,
     turns: Turns,
     lines: Lines,
     lost_guards: LostGuards,
@@ -210,6 +212,7 @@ impl Client {
             dropped,
             background,
             host_state: OnceLock::new(),
+            belongs_to_service: AtomicBool::new(false),
             turns: Turns::default(),
             lines: Lines::default(),
             lost_guards: LostGuards::default(),
@@ -368,6 +371,22 @@ impl Client {
     #[cfg(feature = "tokio-no-provider")]
     pub(crate) fn counted_in(&self, handlers: &Arc<()>) -> Self {
         Self { _handler: Some(Arc::clone(handlers)), ..self.clone() }
+    }
+
+    /// Returns a client that shares this session, but that a service's shutdown does not wait for.
+    pub(crate) fn uncounted(&self) -> Self {
+        Self { _handler: None, ..self.clone() }
+    }
+
+    /// Marks this as the session of a service.
+    #[cfg(feature = "tokio-no-provider")]
+    pub(crate) fn give_to_service(&self) {
+        self.handle.belongs_to_service.store(true, Ordering::Relaxed);
+    }
+
+    /// Returns whether this is the session of a service. No recipe may close that, because the service needs it to drain.
+    pub(crate) fn belongs_to_service(&self) -> bool {
+        self.handle.belongs_to_service.load(Ordering::Relaxed)
     }
 
     /// Lets the recipes of this client count in the metrics of a server.

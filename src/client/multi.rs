@@ -3,7 +3,7 @@ use std::future::IntoFuture;
 use bytes::Bytes;
 
 use super::writes::write_if;
-use super::{Call, Client, ClientError};
+use super::{Call, Client, ClientError, OwnedNode};
 
 use crate::types::{
     Condition, Conditions, CreateMode, ExpectedVersion, RequestPath, Write, WriteResult, Zxid,
@@ -105,6 +105,11 @@ impl Multi {
             self.writes.push(write);
         }
         self
+    }
+
+    /// Executes the transaction, and owns the last node that it creates.
+    pub(crate) fn own(self) -> Call<OwnedNode> {
+        self.client.own(Write::Multi(self.writes), self.conditions)
     }
 }
 

@@ -27,7 +27,7 @@ impl Client {
     }
 
     /// Executes `write`, and owns the last node that it creates.
-    fn own(&self, write: Write, conditions: Conditions) -> Call<OwnedNode> {
+    pub(super) fn own(&self, write: Write, conditions: Conditions) -> Call<OwnedNode> {
         let operation = Operation::Own(Request::write_if(write, conditions, None));
         Call::new(self.clone(), operation, |outcome| match (outcome.result, outcome.owned) {
             (Ok(_), Some(owned)) => Ok(owned),

@@ -54,6 +54,7 @@ mod place;
 mod queue;
 mod recheck;
 mod registration;
+mod registration_opener;
 mod registry;
 mod resumable;
 mod rw_lock;

@@ -11,13 +11,14 @@ use futures::channel::{mpsc, oneshot};
 use futures::future::{BoxFuture, Either, select};
 use futures::{FutureExt as _, StreamExt as _};
 
-use crate::client::{Client, ClientError, OneShotWatch, SessionState};
+use crate::client::{Client, ClientError, Multi, OneShotWatch, OwnedNode};
 use crate::node::SpinGuard;
 use crate::types::{CreateMode, ErrorCode, ExpectedVersion, PathError, SessionId, Stat, ZnodePath};
 
 use super::RecipeError;
 use super::recheck::changed;
-use super::sessions::open_live;
+use super::registration_opener::Opener;
+use super::resumable::Resumable;
 
 /// The delay before a retry, after a session was lost or a server was overloaded.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
@@ -71,15 +72,18 @@ pub type RegistrationDriver = BoxFuture<'static, Result<(), RecipeError>>;
 impl Registration {
     /// Creates a registration for `path`, and the future that drives it. Missing parents are created as containers.
     ///
-    /// `open` opens a client, for example with `Client::connect`, and is called again whenever a session was lost. The
-    /// registration needs a session of its own: closing that session is what deletes the node. If `open` fails, the driver
-    /// ends with [`NoClient`](RecipeError::NoClient).
+    /// `open` opens a client, for example with `Client::connect`, and is called again whenever a session was lost. It
+    /// must create a new client at each call, because the registration closes that session to delete its node. If `open` fails, the
+    /// driver ends with [`NoClient`](RecipeError::NoClient).
+    ///
+    /// In a service, pass `move || std::future::ready(service.client())`. The registration then leaves the service's session open,
+    /// and deletes only its node. It waits while the service is unavailable, until the service has ended.
     ///
     /// # Errors
     ///
     /// Returns an error if the path is invalid.
     pub fn new<F, E>(
-        mut open: impl FnMut() -> F + Send + 'static,
+        open: impl FnMut() -> F + Send + 'static,
         path: impl AsRef<str>,
         data: impl AsRef<[u8]>,
     ) -> Result<(Self, RegistrationDriver), PathError>
@@ -90,9 +94,7 @@ impl Registration {
         let (updates, receiver) = mpsc::unbounded();
         let (stop, stopped) = oneshot::channel();
         let state = RegistrationState {
-            open: Box::new(move || {
-                open().map(|client| client.map_err(|error| RecipeError::NoClient(error.to_string()))).boxed()
-            }),
+            opener: Opener::new(open),
             client: None,
             path: ZnodePath::parse(path)?,
             data: Bytes::copy_from_slice(data.as_ref()),
@@ -100,6 +102,8 @@ impl Registration {
             update: None,
             was_registered: false,
             sessions: BTreeSet::new(),
+            node: None,
+            creation: Resumable::default(),
         };
         Ok((Self { updates, stop, spin_guard: Arc::default() }, state.drive(stopped).boxed()))
     }
@@ -151,7 +155,7 @@ struct Update {
 
 /// The state of the driver.
 struct RegistrationState {
-    open: Box<dyn FnMut() -> BoxFuture<'static, Result<Client, RecipeError>> + Send>,
+    opener: Opener,
     client: Option<Client>,
     path: ZnodePath,
     /// The latest data, kept in case the node has to be created again.
@@ -162,6 +166,10 @@ struct RegistrationState {
     was_registered: bool,
     /// The sessions of this registration that may still own the node.
     sessions: BTreeSet<SessionId>,
+    /// The node, if it is in the session of a service. That session outlives the registration, and others may use it too.
+    node: Option<OwnedNode>,
+    /// The creation of `node`, while it is in flight.
+    creation: Resumable<Result<OwnedNode, ClientError>>,
 }
 
 impl RegistrationState {
@@ -177,12 +185,25 @@ impl RegistrationState {
         if let Err(error) = &end {
             tracing::warn!(path = ?self.path.as_str(), error = ?error.to_string(), "a registration has ended");
         }
-        // Closing the session deletes the node, even if its creation is still under way.
-        if let Some(client) = self.client.take() {
-            drop(client.close().await);
+        match self.client.take() {
+            // Without a quorum, the client's driver deletes the node later, or the session expires.
+            Some(client) if client.belongs_to_service() => {
+                select(pin!(self.delete_node()), pin!(client.session_lost())).await;
+            }
+            // Closing the session deletes the node, even if its creation is still in flight.
+            Some(client) => drop(client.close().await),
+            None => {}
         }
         drop(removing);
         end
+    }
+
+    async fn delete_node(&mut self) {
+        let created = self.creation.finish().await.and_then(Result::ok);
+        if let Some(node) = created.or(self.node.take()) {
+            // This fails if the node is already gone.
+            drop(node.delete().await);
+        }
     }
 
     /// Maintains the node, and opens a new session whenever one is lost. Returns the first permanent error.
@@ -190,7 +211,7 @@ impl RegistrationState {
         loop {
             let client = match self.client.clone() {
                 Some(client) => client,
-                None => match open_live(&mut self.open, SessionState::is_final).await {
+                None => match self.opener.open().await {
                     Ok(client) => self.client.insert(client).clone(),
                     Err(error) => return error,
                 },
@@ -213,37 +234,22 @@ impl RegistrationState {
         self.sessions.insert(session);
         loop {
             let found = client.exists(&self.path).watch().await?;
-            let mut multi = client.multi();
-            let mut old_version = None;
             if let Some(stat) = found.value {
                 let owner = stat.ephemeral_owner;
-                if owner == session {
+                if owner == session && (!client.belongs_to_service() || self.has_created(&stat)) {
                     self.was_registered = true;
                     self.sessions = BTreeSet::from([session]);
                     self.process_update(client, &stat, found.watch).await?;
                     continue;
                 }
-                // Another process's node is replaced only at the first registration. If such a node appears later, it
+                // Another registration's node is replaced only at the first registration. If such a node appears later, it
                 // belongs to a newer registration, which keeps the path.
-                if owner == SessionId::NONE || (self.was_registered && !self.sessions.contains(&owner)) {
+                let is_from_earlier_session = owner != session && self.sessions.contains(&owner);
+                if owner == SessionId::NONE || (self.was_registered && !is_from_earlier_session) {
                     return Err(RecipeError::Taken(self.path.clone()));
                 }
-                old_version = Some(stat.version);
-                multi = multi
-                    .delete(&self.path, ExpectedVersion::Exactly(stat.version))
-                    .if_created_at(stat.czxid);
             }
-            multi = multi.create(&self.path, &self.data, CreateMode::EPHEMERAL);
-            if old_version == Some(0) {
-                // The old node had version 0, and so does a new one. Raise the new node's version, so that a late
-                // update meant for the old node also fails at servers that check only versions.
-                multi = multi.set(&self.path, &self.data, ExpectedVersion::Any);
-            }
-            let outcome = match old_version {
-                Some(_) => multi.await.map(drop),
-                None => client.create_with_containers(&self.path, &self.data, CreateMode::EPHEMERAL).await,
-            };
-            match outcome {
+            match self.create(client, found.value).await {
                 // The node has changed since it was read.
                 Err(error)
                     if matches!(
@@ -257,6 +263,43 @@ impl RegistrationState {
                 }
             }
         }
+    }
+
+    fn has_created(&self, stat: &Stat) -> bool {
+        self.node.as_ref().is_some_and(|node| node.created().stat.czxid == stat.czxid)
+    }
+
+    /// Creates the node, in place of `old` if there is one.
+    async fn create(&mut self, client: &Client, old: Option<Stat>) -> Result<(), ClientError> {
+        let replacement = old.map(|old| self.replacement(client, &old));
+        if !client.belongs_to_service() {
+            return match replacement {
+                Some(multi) => multi.await.map(drop),
+                None => client.create_with_containers(&self.path, &self.data, CreateMode::EPHEMERAL).await,
+            };
+        }
+        let (client, path, data) = (client.clone(), self.path.clone(), self.data.clone());
+        let create = async move {
+            match replacement {
+                Some(multi) => multi.own().await,
+                None => client.own_with_containers(&path, &data, CreateMode::EPHEMERAL).await,
+            }
+        };
+        self.node = Some(self.creation.run(|| create).await?);
+        Ok(())
+    }
+
+    /// Returns the transaction that replaces the node `old`.
+    fn replacement(&self, client: &Client, old: &Stat) -> Multi {
+        let delete =
+            client.multi().delete(&self.path, ExpectedVersion::Exactly(old.version)).if_created_at(old.czxid);
+        let replace = delete.create(&self.path, &self.data, CreateMode::EPHEMERAL);
+        if old.version != 0 {
+            return replace;
+        }
+        // The old node had version 0, and so does a new one. Raise the new node's version, so that a late update meant for the
+        // old node also fails at servers that check only versions.
+        replace.set(&self.path, &self.data, ExpectedVersion::Any)
     }
 
     /// Sends the pending update. If there is none, waits until an update arrives or the node changes.

@@ -25,6 +25,11 @@ impl<T> Resumable<T> {
         *work = None;
         output
     }
+
+    /// Continues the unfinished work, if there is any.
+    pub(super) async fn finish(&mut self) -> Option<T> {
+        Some(self.0.get_mut().take()?.await)
+    }
 }
 
 impl<T> Default for Resumable<T> {

@@ -18,7 +18,9 @@ pub(super) const REOPEN_DELAY: Duration = Duration::from_millis(100);
 /// coordination as if there was only one session. Tasks that `work` has spawned are not dropped; their calls fail. If `work`
 /// notices the expiry first and returns, its result is discarded, even if it is `Ok`.
 ///
-/// When `work` returns while its session lives, the session is closed, and this returns the result.
+/// When `work` returns while its session lives, the session is closed, and this returns the result. So `open` must create a new
+/// client at each call. Do not pass a `Server`'s `shared_client`, because closing it fails the calls of its other users. The session
+/// of a `ServiceHandle` is never closed.
 ///
 /// ```no_run
 /// # use quorate::Client;
@@ -46,8 +48,10 @@ where
     Work: Future<Output = Result<T, E>>,
 {
     let (client, result) = until_result(open, work).await?;
-    // The call fails only if the session has ended already.
-    drop(client.close().await);
+    if !client.belongs_to_service() {
+        // The call fails only if the session has ended already.
+        drop(client.close().await);
+    }
     Ok(result)
 }
 

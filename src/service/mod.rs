@@ -62,6 +62,8 @@ struct State<T> {
     certificates: Weak<Certificates>,
     session: Option<Session<T>>,
     phase: Phase,
+    /// Whether the last call of `run` has returned, or was dropped.
+    has_ended: bool,
     /// Each open HTTP request that the drain waits for has a clone.
     requests: Arc<()>,
     drain: Drain,
@@ -90,6 +92,9 @@ enum End {
     Closed(BoxError),
 }
 
+/// Marks the service as ended when it is dropped.
+struct Running<'a, T>(&'a ServiceHandle<T>);
+
 /// Withdraws the objects of a session when it is dropped.
 struct Published<'a, T>(&'a ServiceHandle<T>);
 
@@ -102,6 +107,7 @@ impl<T> ServiceHandle<T> {
             certificates: Weak::new(),
             session: None,
             phase: Phase::Serving,
+            has_ended: false,
             requests: Arc::default(),
             drain: Drain::DEFAULT,
         })))
@@ -145,7 +151,8 @@ impl<T> ServiceHandle<T> {
     ///
     /// Returns an error unless the server runs.
     pub fn node(&self) -> Result<Node, Unavailable> {
-        self.0.read().node.as_ref().and_then(NodeConnector::upgrade).ok_or(Unavailable)
+        let state = self.0.read();
+        state.node.as_ref().and_then(NodeConnector::upgrade).ok_or(state.unavailable())
     }
 
     fn session<Part>(&self, part: impl FnOnce(&Session<T>) -> Part) -> Result<Part, Unavailable> {
@@ -154,7 +161,7 @@ impl<T> ServiceHandle<T> {
         let admits = state.phase != Phase::Refusing || state.has_open_requests();
         match &state.session {
             Some(session) if admits && session.client.has_lease() => Ok(part(session)),
-            _ => Err(Unavailable),
+            _ => Err(state.unavailable()),
         }
     }
 }
@@ -181,7 +188,7 @@ impl<T: Send + Sync + 'static> ServiceHandle<T> {
         set_up: impl FnMut(SessionScope) -> F,
     ) -> Result<(), ServiceError> {
         let (stopping, state) = (CancellationToken::new(), Arc::downgrade(&self.0));
-        self.0.write().phase = Phase::Serving;
+        let _running = Running::new(self);
         builder.readiness =
             Some(Arc::new(move || state.upgrade().map_or(Some(STOPS), |it| Self(it).why_unready())));
         let life = async {
@@ -222,6 +229,7 @@ impl<T: Send + Sync + 'static> ServiceHandle<T> {
         stopping: &CancellationToken,
     ) -> Result<(), ServiceError> {
         let mut live = |client: Client| {
+            client.give_to_service();
             let (session, tasks) = SessionScope::new(client.clone());
             let setting_up = catch_unwind(AssertUnwindSafe(|| set_up(session)));
             let setting_up =
@@ -303,6 +311,10 @@ impl<T: Send + Sync + 'static> ServiceHandle<T> {
 }
 
 impl<T> State<T> {
+    fn unavailable(&self) -> Unavailable {
+        Unavailable { has_ended: self.has_ended }
+    }
+
     fn has_open_requests(&self) -> bool {
         Arc::strong_count(&self.requests) > 1
     }
@@ -326,6 +338,21 @@ fn start_unless(
 
 /// Why a service is not ready after its shutdown has begun.
 const STOPS: &str = "the service stops";
+
+impl<'a, T> Running<'a, T> {
+    fn new(service: &'a ServiceHandle<T>) -> Self {
+        let mut state = service.0.write();
+        state.phase = Phase::Serving;
+        state.has_ended = false;
+        Self(service)
+    }
+}
+
+impl<T> Drop for Running<'_, T> {
+    fn drop(&mut self) {
+        self.0.0.write().has_ended = true;
+    }
+}
 
 impl<T> Drop for Published<'_, T> {
     fn drop(&mut self) {
