@@ -322,7 +322,7 @@ impl ServerBuilder {
     }
 
     /// Sets whether the server runs on a thread of its own, so that a busy host causes no election. By default it does, unless it
-    /// has the host's [`transport`](Self::transport), [`storage`](Self::storage) or [`Streams::new`]. If it starts while tokio's
+    /// starts in a tokio runtime with a custom [`transport`](Self::transport), [`storage`](Self::storage) or [`Streams::new`]. If it starts while tokio's
     /// time is paused, only a replica with seeds and more than one voter does. In the simulator, or with a virtual
     /// [`clock`](Self::clock), it never does.
     ///

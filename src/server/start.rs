@@ -123,6 +123,9 @@ impl ServerBuilder {
     }
 
     fn needs_runtime_of_host(&self, setup: &Setup) -> bool {
+        if Handle::try_current().is_err() {
+            return false;
+        }
         // Paused time jumps to the next timer whenever the host waits for another thread, so each of its timeouts would expire.
         // But it also jumps while a replica waits for a socket, so replicas on that runtime would never find each other.
         setup.has_parts_of_host()
