@@ -64,8 +64,7 @@ impl QuorumThread {
         // must leave memory for the host, and a blocking task of its transport or storage needs another one.
         let current = || dispatcher::get_default(Dispatch::clone);
         let global = thread::Builder::new().stack_size(2 * len).spawn(current)?.join().ok();
-        // Any scoped subscriber changes how the whole process logs, so none is set without need. `Debug` shows the address.
-        let subscriber = Some(current()).filter(|own| format!("{:?}", Some(own)) != format!("{global:?}"));
+        let subscriber = unless_global(current(), global.as_ref());
         // A runtime of the other kind would panic at `block_in_place` in a machine.
         let runtime = Builder::new_multi_thread()
             .worker_threads(1)
@@ -91,6 +90,14 @@ impl QuorumThread {
     pub fn handle(&self) -> &Handle {
         &self.0.handle
     }
+}
+
+/// Returns the subscriber that a new thread must set to log like its creator, whose subscriber is `own`.
+///
+/// Any scoped subscriber changes how the whole process logs, so none is set without need.
+pub(super) fn unless_global(own: Dispatch, global: Option<&Dispatch>) -> Option<Dispatch> {
+    // `Debug` shows the address.
+    (format!("{:?}", Some(&own)) != format!("{global:?}")).then_some(own)
 }
 
 /// Runs `work` on `thread`, or here if there is none. Dropping the future drops the work. Returns `None` if the thread has ended.
