@@ -174,6 +174,8 @@ pub use client::Client;
 pub use local::LocalEnsemble;
 pub use node::Node;
 #[cfg(feature = "tokio-no-provider")]
+pub use platform::with_tokio;
+#[cfg(feature = "tokio-no-provider")]
 pub use server::{ReplicaError, Server, ServerBuilder, StartError, StopReason};
 // The types that most programs need. The others are in the modules; all plain data types are in `types`.
 pub use types::{

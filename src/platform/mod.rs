@@ -8,6 +8,7 @@ mod custom_clock;
 mod linux_locks;
 mod locks;
 mod thread;
+mod with_tokio;
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -30,6 +31,7 @@ pub(crate) use self::custom_clock::WithCustomClock;
 pub use self::locks::{FileLocks, LockedFile};
 pub use self::thread::QuorumThread;
 pub(crate) use self::thread::{in_context, run_on};
+pub use self::with_tokio::with_tokio;
 
 /// A machine: its clock, entropy, disk and network.
 pub trait Platform: Send + Sync {

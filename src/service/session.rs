@@ -10,6 +10,7 @@ use futures::channel::mpsc;
 use futures::future::{BoxFuture, join_all};
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt as _, StreamExt as _};
+use tokio::runtime::Handle;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
@@ -29,6 +30,8 @@ type Task = AbortOnDropHandle<Result<(), BoxError>>;
 pub struct SessionScope {
     client: Client,
     phases: Phases,
+    /// The service's runtime. It runs the tasks of callers that have none.
+    runtime: Handle,
     /// Each with whether it ends by itself at the shutdown.
     tasks: mpsc::UnboundedSender<(Task, bool)>,
 }
@@ -46,7 +49,8 @@ impl SessionScope {
         let (tasks, new) = mpsc::unbounded();
         let (members, others) = Default::default();
         let phases = Phases::default();
-        (Self { client, phases: phases.clone(), tasks }, Tasks { phases, new, members, others })
+        let scope = Self { client, phases: phases.clone(), runtime: Handle::current(), tasks };
+        (scope, Tasks { phases, new, members, others })
     }
 
     /// Returns the client of this session.
@@ -111,8 +115,9 @@ impl SessionScope {
     }
 
     fn add(&self, task: BoxFuture<'static, Result<(), BoxError>>, is_member: bool) {
+        let runtime = Handle::try_current().unwrap_or_else(|_| self.runtime.clone());
         // If the session has ended, this drops the task.
-        drop(self.tasks.unbounded_send((AbortOnDropHandle::new(tokio::spawn(task)), is_member)));
+        drop(self.tasks.unbounded_send((AbortOnDropHandle::new(runtime.spawn(task)), is_member)));
     }
 }
 
