@@ -54,9 +54,10 @@ pub enum ClientError {
     /// The list of servers was empty. Nothing was started.
     #[error("the list of servers is empty; pass at least one")]
     NoServers,
-    /// A server was asked for a client, and there is no tokio runtime for the client's driver. Nothing was started.
+    /// There is no tokio runtime for the driver of a server's client, or for the tasks of shards. Nothing was started.
     #[error(
-        "there is no tokio runtime for the client; create it with `Client::new`, and run its driver on your executor"
+        "there is no tokio runtime for the client; call this inside the future that you pass to `quorate::with_tokio`, or \
+         create it with `Client::new`, and run its driver on your executor"
     )]
     NoRuntime,
     /// An option is zero. Nothing was started.

@@ -45,6 +45,10 @@ impl ConnectOptions {
     }
 }
 
+/// The remedy for a missing tokio runtime.
+const ON_OTHER_EXECUTORS: &str =
+    "on a different executor, call this inside the future that you pass to `quorate::with_tokio`";
+
 /// # Connecting from another process
 impl Client {
     /// Connects to servers in other processes, and waits until there is a session.
@@ -52,7 +56,8 @@ impl Client {
     /// `servers` has the form `host:port,host:port/path`. The client tries the servers in random order, and moves to
     /// another when it loses its connection. A name may stand for several servers. The optional path is a chroot: the client sees only the subtree at that
     /// path. The client has the same guarantees as one in a server's own process, but a request is limited to about
-    /// 1 MiB. Requires the feature `tokio`; call this within a tokio runtime that has I/O and time enabled.
+    /// 1 MiB. Requires the feature `tokio`; call this within a tokio runtime that has I/O and time enabled, or inside
+    /// [`with_tokio`](crate::with_tokio).
     ///
     /// ```no_run
     /// # async fn example() -> Result<(), Box<dyn std::error::Error>> {
@@ -168,7 +173,8 @@ impl ClientBuilder {
             options: ClientOptions { window_len, ..options.client },
             attempts: Arc::default(),
             clock: platform::current().clock().map_err(|error| system(&error))?,
-            runtime: Handle::try_current().map_err(|error| system(&error))?,
+            runtime: Handle::try_current()
+                .map_err(|error| system(&format!("{error}; {ON_OTHER_EXECUTORS}")))?,
         };
         let mut list = ServerList { given: addresses, learned, settings };
         let (client, session) = loop {

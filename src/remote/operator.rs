@@ -11,6 +11,7 @@ use tokio::time::timeout;
 use super::connector::{Dial, NetworkServer, Protection, RemoteConnector};
 use super::questions::{MemberReport, Question};
 use super::{ClientBuilder, ConnectError, Servers, greet};
+use crate::transport::links::check_runtime;
 use crate::transport::links::frames::Stream;
 use crate::types::ZnodePath;
 
@@ -79,6 +80,7 @@ impl Operator {
         &self,
         work: impl Fn(Arc<NetworkServer>, Box<dyn Stream>) -> F,
     ) -> Result<T, String> {
+        check_runtime().map_err(|error| error.to_string())?;
         let (network, protection) =
             (self.builder.network(), self.builder.protection().map_err(|error| error.to_string())?);
         let mut failure = String::new();

@@ -70,7 +70,8 @@ impl Drain {
 ///
 /// # Errors
 ///
-/// Returns an error outside a tokio runtime that has I/O enabled, or if a signal cannot be handled.
+/// Returns an error outside a tokio runtime that has I/O enabled, or if a signal cannot be handled. On a different executor,
+/// call this inside [`with_tokio`](crate::with_tokio).
 pub fn shutdown_signal() -> io::Result<impl Future<Output = ()> + Send + 'static> {
     if let Some(platform) = crate::platform::simulated() {
         return Ok(platform.sigterm());

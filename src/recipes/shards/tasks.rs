@@ -7,12 +7,13 @@ use std::time::Duration;
 
 use futures::FutureExt as _;
 use futures::future::{join, select};
+use tokio::runtime::Handle;
 use tokio::time::{Instant, sleep};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::super::{BackOff, RecipeError};
 use super::{Shard, Shards};
-use crate::client::ShardEvent;
+use crate::client::{ClientError, ShardEvent};
 
 /// How long a member that stops waits for a task that is blocked.
 const LINGER: Duration = Duration::from_secs(1);
@@ -27,7 +28,7 @@ impl Shards {
     ///
     /// # Errors
     ///
-    /// Returns the same errors as [`serve`](Self::serve).
+    /// Returns the same errors as [`serve`](Self::serve), and [`NoRuntime`](ClientError::NoRuntime) outside a tokio runtime.
     pub async fn serve_in_tasks<F>(
         &self,
         address: impl Into<String>,
@@ -37,6 +38,7 @@ impl Shards {
     where
         F: Future<Output = Result<(), Box<dyn Error + Send + Sync>>> + Send + 'static,
     {
+        Handle::try_current().map_err(|_| ClientError::NoRuntime)?;
         let (work, stop, shards) =
             (Arc::new(work), stop.shared(), Self { awaits_work: true, ..self.clone() });
         let serving = shards.serve_until(address, stop.clone(), |shard| {

@@ -127,12 +127,12 @@ pub(crate) fn listen_address(address: &str) -> Option<SocketAddr> {
 
 /// Checks that the caller is within a tokio runtime that has time enabled.
 pub(crate) fn check_runtime() -> Result<(), TransportError> {
-    Handle::try_current().map_err(|_| TransportError::NoRuntime)?;
     with_runtime(|| drop(tokio::time::sleep(Duration::ZERO)))
 }
 
 /// Calls `act`, which needs the runtime's I/O or timers. Tokio panics if they are disabled and offers no way to check
 /// first, so this catches the panic.
 pub(crate) fn with_runtime<T>(act: impl FnOnce() -> T) -> Result<T, TransportError> {
+    Handle::try_current().map_err(|_| TransportError::NoRuntime)?;
     catch_unwind(AssertUnwindSafe(act)).map_err(|_| TransportError::NoRuntime)
 }
