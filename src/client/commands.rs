@@ -54,6 +54,9 @@ pub struct MachineClient<M> {
 impl<M: Machine> MachineClient<M> {
     /// Sends a command, and returns its reply. It is executed exactly once, however often the connection breaks. Needs WRITE
     /// permission for the machine's [node](Self::node).
+    ///
+    /// **Do not send it again after a timeout,** because the first one may still be executed. Keep waiting instead: keep the future from
+    /// `into_future()`, and pass `&mut` it to the timeout.
     pub fn send(&self, command: M::Command) -> SendCommand<M> {
         SendCommand { machine: self.clone(), command: encode(&command), checks: Vec::new() }
     }

@@ -226,7 +226,9 @@ impl Client {
     /// answer within `timeout`, counted from when the call is first awaited.
     ///
     /// A write that timed out may still be executed, as long as the session lives. Calls that the same session issues
-    /// later are executed after it.
+    /// later are executed after it. So retrying a sequential create, a `Queue::put` or a command can execute it twice.
+    ///
+    /// Use such a client for requests that have a deadline. Give long-running recipes, such as a `Leadership`, a client without one.
     ///
     /// ```
     /// # use std::time::Duration;
@@ -556,6 +558,9 @@ impl Client {
 
     /// Closes the session, which deletes its ephemeral nodes. Calls issued earlier are executed first. Calls
     /// issued later fail.
+    ///
+    /// **This closes the session for all clones.** Inside `coordinate` or `across_sessions`, the work is then not restarted, because
+    /// only an expiry restarts it. If you only want to give up your clone, drop it.
     ///
     /// If no server can be reached, this waits until one can. If no earlier call waits for an answer, it gives up four
     /// thirds of the session timeout after the last message from a server. It then returns `Ok`, and leaves the session

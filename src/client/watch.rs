@@ -52,6 +52,9 @@ impl Drop for OneShotWatch {
 /// events. If that is impossible, it reports [`WatchItem::Lost`].
 ///
 /// The stream ends with the session, or if a server refuses to register the watch again. Dropping the stream removes the watch.
+///
+/// A `while let` loop over it therefore ends without an error. Inside `coordinate` or
+/// [`across_sessions`](crate::recipes::across_sessions), an expiry restarts the work. Anywhere else, treat the end as an error.
 #[derive(Debug)]
 pub struct WatchStream {
     pub(super) id: u64,

@@ -39,7 +39,9 @@ use super::{Mirror, MirrorChange, MirrorChanges, RecipeError};
 /// while let Some(change) = changes.next().await {
 ///     match change {
 ///         Ok(limits) => println!("{} connections from now on", limits.connections),
-///         Err(error) => println!("the limits stay as they are: {error}"),
+///         Err(error @ RecipeError::Undecodable { .. }) => println!("the limits stay as they are: {error}"),
+///         // Any other error ends the stream, usually because the session has ended.
+///         Err(error) => return Err(error),
 ///     }
 /// }
 /// # Ok(())
@@ -93,6 +95,9 @@ impl<T: DeserializeOwned> Config<T> {
     /// Like [`open_or_initial`](Self::open_or_initial), but the value keeps itself up to date as long as the session lives.
     /// Data that cannot be decoded is logged as a warning. With a client of a `Server`, it is also a [problem](crate::Node::problems),
     /// and so is a deletion of the node.
+    ///
+    /// **The value freezes when the session expires,** and the client logs a warning. Do not store it for the life of your application.
+    /// Create it in each session: in a service's `set_up`, or inside `coordinate` or [`across_sessions`](super::across_sessions).
     ///
     /// # Errors
     ///

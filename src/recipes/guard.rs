@@ -102,6 +102,25 @@ impl Guard {
     ///
     /// The first call begins to watch the guard's node, and the watch stays when the future is dropped. So each turn of a
     /// `select!` loop may call this again. A loss is final: later calls return it at once, even if the session has survived.
+    ///
+    /// The session often does survive, for example when the quorum was unavailable for longer than the lease. Nothing restarts your
+    /// work then, so acquire the lock again yourself. **Drop the lost guard first,** because it keeps its node:
+    /// `guard = lock.acquire().await?` would wait behind it indefinitely, and so would all other contenders.
+    ///
+    /// ```
+    /// # use futures::future::{Either, select};
+    /// # use quorate::recipes::{Lock, RecipeError};
+    /// # use std::pin::pin;
+    /// # async fn example(lock: Lock, work: impl AsyncFn()) -> Result<(), RecipeError> {
+    /// loop {
+    ///     // Each iteration drops its guard.
+    ///     let guard = lock.acquire().await?;
+    ///     if let Either::Right(_) = select(pin!(guard.lost()), pin!(work())).await {
+    ///         return Ok(());
+    ///     }
+    /// }
+    /// # }
+    /// ```
     pub async fn lost(&self) -> Loss {
         let loss = self.loss.clone().await;
         self.mark_lost();

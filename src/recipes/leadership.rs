@@ -43,6 +43,9 @@ impl Leadership {
     /// Creates a handle to the leadership at `path`. Does not contact the servers. The node and its parents are created
     /// as containers when they are needed.
     ///
+    /// Pass a client without a [timeout](Client::with_timeout). Otherwise [`lead`](Self::lead) fails when the quorum is unavailable for
+    /// longer than that, which ends a service.
+    ///
     /// # Errors
     ///
     /// Returns an error if the path is invalid.
@@ -63,6 +66,34 @@ impl Leadership {
     /// clock ends the term before another client can lead. However, dropping the future cannot interrupt work that
     /// blocks its thread, or work whose process was paused between two `await` points. [`Term::write`] and
     /// [`Term::token`] protect against both cases.
+    ///
+    /// **Only the future of `work` is dropped.** A task from `tokio::spawn` or `spawn_blocking` keeps running after the term, so await
+    /// the work directly, or keep its tasks in a `JoinSet`, which aborts async tasks when it is dropped. Code after an `await` may
+    /// never run, so clear an `is_leader` flag in a `Drop`:
+    ///
+    /// ```
+    /// # use std::sync::atomic::{AtomicBool, Ordering};
+    /// # use quorate::recipes::{Leadership, RecipeError};
+    /// static IS_LEADER: AtomicBool = AtomicBool::new(false);
+    ///
+    /// struct Leading;
+    ///
+    /// impl Drop for Leading {
+    ///     fn drop(&mut self) {
+    ///         IS_LEADER.store(false, Ordering::SeqCst);
+    ///     }
+    /// }
+    ///
+    /// # async fn example(leadership: Leadership) -> Result<(), RecipeError> {
+    /// leadership
+    ///     .lead(|_term| async {
+    ///         let _leading = Leading;
+    ///         IS_LEADER.store(true, Ordering::SeqCst);
+    ///         std::future::pending().await
+    ///     })
+    ///     .await
+    /// # }
+    /// ```
     ///
     /// When this returns, the client no longer leads. Dropping the future at any time ends the candidacy or the term.
     ///

@@ -10,7 +10,8 @@ use super::{Guard, RecipeError};
 
 /// A lock that one client holds at a time, in the order of arrival.
 ///
-/// The lock is not re-entrant: a client that holds it and acquires it again waits for itself.
+/// The lock is not re-entrant: a client that holds it and acquires it again waits for itself. That includes a guard that was
+/// [lost](Guard::lost), so drop it first.
 ///
 /// It counts as a writer of an [`RwLock`](super::RwLock) at the same path, except against its own session. Still, use one
 /// recipe for each path. A session that takes both, also from different tasks, does not block itself, but:
@@ -70,6 +71,21 @@ impl Lock {
 
     /// Like [`acquire`](Self::acquire), but returns `None` if this takes longer than `timeout`.
     ///
+    /// **Check the result.** `let _guard = lock.acquire_within(timeout).await?;` compiles, but continues without the lock after a
+    /// timeout.
+    ///
+    /// ```
+    /// # use std::time::Duration;
+    /// # use quorate::recipes::Lock;
+    /// # async fn example(lock: Lock) -> Result<(), Box<dyn std::error::Error>> {
+    /// let Some(guard) = lock.acquire_within(Duration::from_secs(5)).await? else {
+    ///     return Err("the lock is busy".into());
+    /// };
+    /// println!("held with token {}", guard.token());
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
     /// # Errors
     ///
     /// Returns the same errors as [`acquire`](Self::acquire).
@@ -78,6 +94,18 @@ impl Lock {
     }
 
     /// Acquires the lock if no client holds it or waits for it. Otherwise returns `None`.
+    ///
+    /// **Bind the guard.** `if lock.try_acquire().await?.is_some() { … }` releases the lock before the block runs.
+    ///
+    /// ```
+    /// # use quorate::recipes::{Lock, RecipeError};
+    /// # async fn example(lock: Lock) -> Result<(), RecipeError> {
+    /// if let Some(guard) = lock.try_acquire().await? {
+    ///     println!("held with token {}", guard.token());
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
     ///
     /// # Errors
     ///

@@ -102,6 +102,9 @@ impl Mirror {
 
     /// Returns whether the client is connected and the copy has caught up with the servers since the client last connected. Later
     /// changes reach the copy a moment after they happen.
+    ///
+    /// This does not detect that nobody polls the [`MirrorChanges`]: the copy is then stale although this returns `true`. Give the
+    /// stream a task that loops over it for as long as you use the mirror.
     #[must_use]
     pub fn is_synced(&self) -> bool {
         self.copy.lock().is_synced && self.client.state() == SessionState::Connected

@@ -96,6 +96,9 @@ impl Queue {
 
     /// Adds an item.
     ///
+    /// The call survives a reconnect or a failover by itself. **Do not retry it after a timeout,** because the first attempt may still
+    /// be executed, which adds the item twice. Keep waiting instead: `pin!` the future, and pass `&mut` it to the timeout.
+    ///
     /// # Errors
     ///
     /// Returns [`Full`](RecipeError::Full) if the queue has as many items as its bound allows. Returns an error if the

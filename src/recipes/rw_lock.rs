@@ -66,6 +66,8 @@ impl RwLock {
 
     /// Like [`read`](Self::read), but returns `None` if this takes longer than `timeout`.
     ///
+    /// Check the result with `let Some(guard) = … else`, because `?` alone continues without the lock after a timeout.
+    ///
     /// # Errors
     ///
     /// Returns the same errors as [`read`](Self::read).
@@ -74,6 +76,8 @@ impl RwLock {
     }
 
     /// Acquires the lock to read, if no client writes or waits to write. Otherwise returns `None`.
+    ///
+    /// Bind the guard with `if let Some(guard)`, because `is_some()` releases it before your code runs.
     ///
     /// # Errors
     ///
@@ -94,6 +98,8 @@ impl RwLock {
 
     /// Like [`write`](Self::write), but returns `None` if this takes longer than `timeout`.
     ///
+    /// Check the result with `let Some(guard) = … else`, because `?` alone continues without the lock after a timeout.
+    ///
     /// # Errors
     ///
     /// Returns the same errors as [`write`](Self::write).
@@ -102,6 +108,8 @@ impl RwLock {
     }
 
     /// Acquires the lock to write, if no client holds it or waits for it. Otherwise returns `None`.
+    ///
+    /// Bind the guard with `if let Some(guard)`, because `is_some()` releases it before your code runs.
     ///
     /// # Errors
     ///

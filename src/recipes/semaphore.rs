@@ -71,6 +71,8 @@ impl Semaphore {
 
     /// Like [`acquire`](Self::acquire), but returns `None` if this takes longer than `timeout`.
     ///
+    /// Check the result with `let Some(guard) = … else`, because `?` alone continues without a permit after a timeout.
+    ///
     /// # Errors
     ///
     /// Returns the same errors as [`acquire`](Self::acquire).
@@ -79,6 +81,8 @@ impl Semaphore {
     }
 
     /// Acquires a permit if one is free. Otherwise returns `None`.
+    ///
+    /// Bind the guard with `if let Some(guard)`, because `is_some()` releases it before your code runs.
     ///
     /// # Errors
     ///

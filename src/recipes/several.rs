@@ -73,6 +73,8 @@ impl MultiLock {
 
     /// Like [`acquire`](Self::acquire), but returns `None` if this takes longer than `timeout`.
     ///
+    /// Check the result with `let Some(guard) = … else`, because `?` alone continues without the locks after a timeout.
+    ///
     /// # Errors
     ///
     /// Returns the same errors as [`acquire`](Self::acquire).
@@ -81,6 +83,8 @@ impl MultiLock {
     }
 
     /// Acquires the locks if no client holds or waits for any of them. Otherwise returns `None`.
+    ///
+    /// Bind the guard with `if let Some(guard)`, because `is_some()` releases it before your code runs.
     ///
     /// # Errors
     ///
@@ -116,7 +120,7 @@ impl MultiGuard {
         &self.guards
     }
 
-    /// Waits until one of the locks is lost, like [`Guard::lost`].
+    /// Waits until one of the locks is lost, like [`Guard::lost`]. Drop this guard before you acquire the locks again.
     pub async fn lost(&self) -> Loss {
         let mut losses: FuturesUnordered<_> = self.guards.iter().map(Guard::lost).collect();
         if let Some(loss) = losses.next().await {

@@ -322,9 +322,9 @@ impl ServerBuilder {
     }
 
     /// Sets whether the server runs on a thread of its own, so that a busy host causes no election. By default it does, unless it
-    /// starts in a tokio runtime with a custom [`transport`](Self::transport), [`storage`](Self::storage) or [`Streams::new`]. If it starts while tokio's
-    /// time is paused, only a replica with seeds and more than one voter does. In the simulator, or with a virtual
-    /// [`clock`](Self::clock), it never does.
+    /// starts in a tokio runtime with a custom [`transport`](Self::transport), [`storage`](Self::storage) or [`Streams::new`]. If it
+    /// starts while tokio's time is paused, only a replica with seeds and more than one voter does. In the simulator, or with a
+    /// virtual [`clock`](Self::clock), it never does.
     ///
     /// Machines and monitors run on that thread too, but the tasks that they spawn go to the host's runtime. Clients always stay
     /// on the host's runtime, so that a host that hangs loses its locks.

@@ -64,8 +64,8 @@ const OVERTIME: Duration = Duration::from_secs(1);
 ///
 /// Dropping it stops the server, unless you keep a clone of its [`Node`].
 ///
-/// It runs on [a thread of its own](ServerBuilder::own_thread), so it also works without a tokio runtime. There, create its clients
-/// with [`Client::new`], and run their drivers yourself.
+/// It runs on [a dedicated thread](ServerBuilder::own_thread), but its clients need a tokio runtime. On a different executor, start it
+/// inside [`with_tokio`](crate::with_tokio).
 pub struct Server {
     node: Node,
     certificates: Arc<Certificates>,
@@ -106,7 +106,7 @@ impl Server {
     /// No write is repeated in a new session. A call that is under way at the expiry fails with
     /// [`SessionExpired`](ClientError::SessionExpired), and may have been executed. Locks, watches, ephemeral nodes and
     /// credentials end with their session, so use [`coordinate`](Self::coordinate) for those. Do not give this client to a
-    /// [`Registration`](crate::recipes::Registration), which closes its session.
+    /// [`Registration`](crate::recipes::Registration) or to [`across_sessions`](crate::recipes::across_sessions), which close its session.
     ///
     /// # Errors
     ///
@@ -161,6 +161,9 @@ impl Server {
     /// Runs `work` with a new client, and again with another one each time the session expires; see
     /// [`across_sessions`](crate::recipes::across_sessions). Returns the result of `work` once its session is closed. Without a
     /// quorum, it waits for that only 1.5 seconds, and the next start on this directory finishes the close.
+    ///
+    /// Only an expiry restarts `work`. If it returns because a guard was [lost](crate::recipes::Guard::lost), or after a clone of the
+    /// client was [closed](Client::close), this returns too. So acquire a lost lock again in a loop, and do not close the client.
     ///
     /// # Errors
     ///

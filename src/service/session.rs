@@ -61,6 +61,9 @@ impl SessionScope {
 
     /// Runs `task` until the session ends. If it returns an error or panics while the session lives, the service ends with that
     /// error. For a job that only one replica runs, use [`lead`](Self::lead).
+    ///
+    /// A task that returns `Ok` is not started again while the session lives. A guard can be [lost](crate::recipes::Guard::lost) although
+    /// its session survives, so do not return then: drop the guard, and acquire it again in a loop.
     pub fn spawn(&self, task: impl Future<Output = Result<(), BoxError>> + Send + 'static) {
         self.add(task.boxed(), false);
     }
@@ -70,6 +73,9 @@ impl SessionScope {
     /// A job that returns an error or panics is logged. After a pause, the next replica in line starts it again. The pause begins
     /// at 0.1 seconds, and doubles up to 30. A job that returns `Ok` is done until the leadership moves. With
     /// `panic = "abort"`, a panic ends the process instead.
+    ///
+    /// Tasks that the job spawns, and flags that it sets, outlive its term; see [`Leadership::lead`]. Create the `leadership` with
+    /// [`client`](Self::client) itself. With a [timeout](Client::with_timeout), a long outage of the quorum would end the service.
     pub fn lead<F: Future<Output = Result<(), BoxError>> + Send + 'static>(
         &self,
         leadership: Leadership,

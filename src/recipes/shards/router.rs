@@ -12,6 +12,9 @@ const PAUSES: (Duration, Duration) = (Duration::from_millis(1), Duration::from_m
 /// A local copy of who owns each shard. It keeps itself up to date as long as the session lives, and a look-up sends no
 /// request. Cheap to clone.
 ///
+/// Once the session has expired, it routes every key to [`Nobody`](Route::Nobody). So create a router in each session, instead of storing one
+/// for the life of your application.
+///
 /// The copy lags a moment behind. So a process that receives a request asks [`route`](Self::route) again.
 #[derive(Clone, Debug)]
 pub struct Router {
