@@ -81,6 +81,8 @@ impl Streams {
     /// If nothing listens there, return an error of the kind [`ConnectionRefused`](io::ErrorKind::ConnectionRefused). Then the
     /// servers replace a leader whose process has ended without waiting for a timeout.
     ///
+    /// A remote client may call `open` again while an earlier call is still pending, and drops the futures that it no longer needs.
+    ///
     /// After its last use, a stream is closed, and kept for up to two seconds until the other side closes it too.
     pub fn new<F, S>(open: impl Fn(String) -> F + Send + Sync + 'static) -> Self
     where
