@@ -70,19 +70,20 @@
 //! or "send that". A *host* carries those out. So the same code runs on any executor, and in the crate `quorate-sim`, which tests your
 //! service under repeatable faults. All depths share the data in [`types`].
 //!
-//! ## 1. `Server`: a quorum in a tokio service
+//! ## 1. `Server`: a quorum in your service
 //!
 //! `Server` is the whole host, with files and encrypted links. It needs the feature `tokio`. Most users stop here.
 //!
 //! * [`client`], [`recipes`] and [`machine`] are what your code calls, and [`backup`] saves its data. They also work with a `Node`.
 #![cfg_attr(
     feature = "tokio-no-provider",
-    doc = " * [`service`] starts and stops a whole service, and [`remote`] connects processes without a server."
+    doc = " * [`service`] starts and stops a whole service, and [`remote`] connects processes without a server.\n \
+           * On smol or any other executor, [`with_tokio`] runs all of this with a private runtime behind it."
 )]
 //!
-//! ## 2. `Node`: your own transport, storage or executor
+//! ## 2. `Node`: your own transport and storage, without a dependency on tokio
 //!
-//! [`Node`] is the host as one future, for any executor and a fixed list of servers.
+//! [`Node`] is the host as one future, for any executor and a fixed list of servers. It has no seeds, TLS or remote clients.
 //!
 //! * [`node`] has [`Node::start`], and a [`SystemClock`](node::SystemClock) for any executor.
 //! * [`transport`] has the trait for your network, `TcpTransport` for tokio, and a [`Hub`](transport::Hub) for tests.
@@ -113,7 +114,7 @@
 //! * *Sessions* end when they are closed, or when the client is silent for the session timeout. Their ephemeral nodes
 //!   are deleted in the transaction that ends the session, or in several if there are very many.
 //!
-//! # Without tokio, files or a network
+//! # In one process, without files or a network
 //!
 //! ```
 //! use futures::executor::block_on;
