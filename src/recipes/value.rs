@@ -131,6 +131,8 @@ impl Counter {
 
     /// Adds `amount`, which may be negative. Returns the new value.
     ///
+    /// Do not retry after a timeout, because the first attempt may still add its amount. Keep waiting for it instead.
+    ///
     /// # Errors
     ///
     /// Returns an error if a call fails, the node contains no number, or the sum does not fit into `i64`. Unless the
