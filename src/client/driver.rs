@@ -534,9 +534,6 @@ impl ClientDriver {
 
     fn end(&mut self, SessionEnd { state, error }: SessionEnd) {
         tracing::info!(session = ?self.session.id(), ?state, "the session has ended");
-        if state == SessionState::Expired {
-            self.tasks.report_expiry();
-        }
         self.observer.record(ClientEvent::Ended(Some(state)));
         let late = self.shared.end(state, error.clone());
         self.session.end(&error);

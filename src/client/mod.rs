@@ -62,7 +62,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::channel::mpsc::{self, UnboundedSender};
-use futures::future::select;
+use futures::future::{BoxFuture, select};
 
 pub(crate) use crate::node::ShardEvent;
 pub use crate::types::digest_identity;
@@ -141,7 +141,7 @@ struct Handle {
     options: ClientOptions,
     clock: Arc<dyn Clock>,
     dropped: UnboundedSender<Dropped>,
-    background: UnboundedSender<background::Task>,
+    background: UnboundedSender<BoxFuture<'static, ()>>,
     /// That of the server that has started this client.
     host_state: OnceLock<Arc<HostState>>,
     belongs_to_service: AtomicBool,
@@ -356,6 +356,11 @@ impl Client {
     pub(crate) fn for_shared_nodes(&self, timeout: Duration) -> Self {
         let timeout = Some(self.timeout.map_or(timeout, |own| own.min(timeout)));
         Self { timeout, default_acl: None, keeps_parents: false, ..self.clone() }
+    }
+
+    /// Returns the error of all calls, once the session has ended.
+    pub(crate) fn ended(&self) -> Option<ClientError> {
+        self.handle.shared.ended()
     }
 
     /// Returns whether the session certainly lives.

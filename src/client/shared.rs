@@ -179,6 +179,11 @@ impl Shared {
         self.0.lock().state
     }
 
+    /// Returns the error of all calls, once the session has ended.
+    pub(super) fn ended(&self) -> Option<ClientError> {
+        self.0.lock().ended.clone()
+    }
+
     pub(super) fn session(&self) -> Option<(SessionId, Password)> {
         self.0.lock().session
     }

@@ -9,10 +9,11 @@ use futures::stream::Stream;
 use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 
-use crate::client::{Background, Client, SessionState};
+use crate::client::{Client, SessionState};
 use crate::peer::EnsembleProblem;
 use crate::types::ZnodePath;
 
+use super::updating::Updating;
 use super::{Mirror, MirrorChange, MirrorChanges, RecipeError};
 
 /// Configuration that is stored in a node as JSON, and decoded again whenever it changes. The value is cached, so
@@ -49,7 +50,7 @@ use super::{Mirror, MirrorChange, MirrorChanges, RecipeError};
 /// ```
 pub struct Config<T> {
     current: Arc<Mutex<Arc<T>>>,
-    _updating: Option<Arc<Background>>,
+    updating: Option<Arc<Updating>>,
 }
 
 impl<T: DeserializeOwned> Config<T> {
@@ -88,7 +89,7 @@ impl<T: DeserializeOwned> Config<T> {
             other => (source.last_value().unwrap_or(initial), other.and_then(Result::err)),
         };
         let current = Arc::new(Mutex::new(Arc::new(value)));
-        let config = Self { current: Arc::clone(&current), _updating: None };
+        let config = Self { current: Arc::clone(&current), updating: None };
         Ok((config, ConfigChanges { current, changes, first_error, source }))
     }
 
@@ -96,7 +97,7 @@ impl<T: DeserializeOwned> Config<T> {
     /// Data that cannot be decoded is logged as a warning. With a client of a `Server`, it is also a [problem](crate::Node::problems),
     /// and so is a deletion of the node.
     ///
-    /// **The value freezes when the session expires,** and the client logs a warning. Do not store it for the life of your application.
+    /// **The value freezes when the session expires,** and the next `get` logs a warning. Do not store it for the life of your application.
     /// Create it in each session: in a service's `set_up`, or inside `coordinate` or [`across_sessions`](super::across_sessions).
     ///
     /// # Errors
@@ -108,14 +109,14 @@ impl<T: DeserializeOwned> Config<T> {
     {
         let (config, mut changes) = Self::open_or_initial(client, path, initial).await?;
         let path = changes.source.path.clone();
-        let updating = client.update_in_background("Config", path, async move {
+        let updating = Updating::start(client, "Config", path, async move {
             while let Some(change) = changes.next().await {
                 if let Err(error) = change {
                     tracing::warn!(%error, "the configuration keeps its value");
                 }
             }
         });
-        Ok(Self { _updating: Some(Arc::new(updating)), ..config })
+        Ok(Self { updating: Some(Arc::new(updating)), ..config })
     }
 }
 
@@ -123,13 +124,16 @@ impl<T> Config<T> {
     /// Returns the last good value.
     #[must_use]
     pub fn get(&self) -> Arc<T> {
+        if let Some(updating) = &self.updating {
+            updating.warn_if_frozen();
+        }
         Arc::clone(&self.current.lock())
     }
 }
 
 impl<T> Clone for Config<T> {
     fn clone(&self) -> Self {
-        Self { current: Arc::clone(&self.current), _updating: self._updating.clone() }
+        Self { current: Arc::clone(&self.current), updating: self.updating.clone() }
     }
 }
 

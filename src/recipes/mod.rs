@@ -62,6 +62,7 @@ mod semaphore;
 mod sessions;
 mod several;
 mod shards;
+mod updating;
 mod value;
 
 #[cfg(feature = "tokio-no-provider")]
