@@ -4,7 +4,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 
 use super::ClientError;
 use super::mailbox::Mailbox;
@@ -252,6 +252,10 @@ impl Shared {
     pub(super) fn set_state(&self, state: SessionState, session: Option<(SessionId, Password)>) {
         let mut inner = self.0.lock();
         inner.session = session.or(inner.session);
+        Self::change_state(inner, state);
+    }
+
+    fn change_state(mut inner: MutexGuard<'_, SharedState>, state: SessionState) {
         if inner.state == state {
             return;
         }
@@ -279,8 +283,8 @@ impl Shared {
         inner.ended.get_or_insert(error);
         (inner.valid_until, inner.direct) = (Some(Time::ZERO), None);
         let late = inner.window.take_all();
-        drop(inner);
-        self.set_state(state, None);
+        // Under the same lock, so that whoever gets the error also sees the final state.
+        Self::change_state(inner, state);
         late
     }
 }
