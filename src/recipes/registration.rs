@@ -77,7 +77,8 @@ impl Registration {
     /// driver ends with [`NoClient`](RecipeError::NoClient).
     ///
     /// In a service, pass `move || std::future::ready(service.client())`. The registration then leaves the service's session open,
-    /// and deletes only its node. It waits while the service is unavailable, until the service has ended.
+    /// and deletes only its node. It waits while the service is unavailable, until the service has ended. A service is unavailable
+    /// until its `set_up` has returned, so **do not await [`registered`](Self::registered) in `set_up`**.
     ///
     /// # Errors
     ///
@@ -129,7 +130,7 @@ impl Registration {
     }
 
     /// Deletes the node, and waits until that is done, or until the node's session has expired. The node is deleted even if
-    /// the caller stops waiting.
+    /// the caller stops waiting. In a service without a quorum, this returns once the [lease](Client::valid_until) has run out.
     pub async fn remove(self) {
         let (removing, removed) = oneshot::channel();
         drop(self.stop.send(removing));

@@ -12,6 +12,9 @@ use crate::node::Clock;
 use super::RecipeError;
 use super::sessions::{REOPEN_DELAY, open_live};
 
+/// A registration that has never had a client warns after this many failures, which take five seconds.
+const FAILURES_BEFORE_WARNING: u64 = 50;
+
 pub(super) struct Opener {
     open: Box<dyn FnMut() -> BoxFuture<'static, Result<Client, Failure>> + Send>,
     /// The clock of the last client.
@@ -40,6 +43,7 @@ impl Opener {
 
     /// Returns a client whose session has not ended. Waits for the next session of a service.
     pub(super) async fn open(&mut self) -> Result<Client, RecipeError> {
+        let mut failures = 0_u64;
         loop {
             match open_live(&mut self.open, SessionState::is_final).await {
                 Ok(client) => {
@@ -52,7 +56,14 @@ impl Opener {
                     });
                 }
                 Err(Failure { retry_clock: Some(fallback), .. }) => {
-                    let clock = self.clock.get_or_insert(fallback);
+                    failures += 1;
+                    if failures == FAILURES_BEFORE_WARNING && self.clock.is_none() {
+                        tracing::warn!(
+                            "a registration is still waiting for its service to become available, which needs a quorum and the end \
+                             of `set_up`. So `set_up` must not wait for a registration that uses `ServiceHandle::client`"
+                        );
+                    }
+                    let clock = self.clock.as_ref().unwrap_or(&fallback);
                     clock.sleep_until(clock.now().time + REOPEN_DELAY).await;
                 }
                 Err(Failure { reason, .. }) => return Err(RecipeError::NoClient(reason)),
