@@ -322,6 +322,9 @@ impl Client {
     /// The lease is measured on the client's clock, so this works even if no server can be reached. If there
     /// is no session yet, first waits for one.
     ///
+    /// From then on it returns immediately, so leave a `select!` loop when it completes. If the session survives, so do the nodes of your
+    /// guards. Drop those before you acquire the locks again.
+    ///
     /// A process or machine that was suspended notices the loss only after it resumes. Only [fencing
     /// tokens](crate::recipes::Guard::token) prevent the process from doing harm in the meantime.
     pub async fn session_lost(&self) {

@@ -54,9 +54,9 @@ const END_LIMIT: Duration = Duration::from_secs(3);
 /// }
 /// ```
 ///
-/// The private runtime has one thread, which runs the clients' heartbeats and a service's jobs, shards and tasks. It pauses within
-/// half a second if your executor stops polling this future, so a program that hangs still loses its locks. For the same reason,
-/// **never block on a client from the thread that polls this future**: that deadlocks.
+/// The private runtime has one thread, which runs the clients' heartbeats and a service's jobs, shards and tasks, so those must
+/// not block. It pauses within half a second if your executor stops polling this future, so a program that hangs still loses its
+/// locks. For the same reason, **never block on a client from the thread that polls this future**: that deadlocks.
 ///
 /// When the future completes or is dropped, the runtime shuts down, and the servers and clients that were started inside it stop.
 /// That blocks the caller until the thread has exited, for at most three seconds.

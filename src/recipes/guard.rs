@@ -102,6 +102,7 @@ impl Guard {
     ///
     /// The first call begins to watch the guard's node, and the watch stays when the future is dropped. So each turn of a
     /// `select!` loop may call this again. A loss is final: later calls return it at once, even if the session has survived.
+    /// So leave that loop after a loss, because it would otherwise spin.
     ///
     /// The session often does survive, for example when the quorum was unavailable for longer than the lease. Nothing restarts your
     /// work then, so acquire the lock again yourself. **Drop the lost guard first,** because it keeps its node:

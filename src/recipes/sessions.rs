@@ -16,22 +16,27 @@ pub(super) const REOPEN_DELAY: Duration = Duration::from_millis(100);
 ///
 /// The future of `work` is dropped when its session has expired, and with it all guards and recipes. So write the
 /// coordination as if there was only one session. Tasks that `work` has spawned are not dropped; their calls fail. If `work`
-/// notices the expiry first and returns, its result is discarded, even if it is `Ok`.
+/// notices the expiry first and returns, its result is discarded, even if it is `Ok`. So create a shutdown signal outside of `work`,
+/// and pass a clone of it to each session, for example a `CancellationToken`.
 ///
 /// When `work` returns while its session lives, the session is closed, and this returns the result. So `open` must create a new
-/// client at each call. Do not pass a `Server`'s `shared_client`, because closing it fails the calls of its other users. The session
-/// of a `ServiceHandle` is never closed.
+/// client at each call. Do not pass a `Server`'s `shared_client`, because closing it fails the calls of its other users. In a service,
+/// use `SessionScope::spawn` instead of this function, which returns at the first `Unavailable`.
 ///
 /// ```no_run
 /// # use quorate::Client;
 /// # use quorate::recipes::{Group, RecipeError, across_sessions};
 /// # async fn example(open: fn() -> std::future::Ready<std::io::Result<Client>>) -> Result<(), Box<dyn std::error::Error>> {
 /// let work = |client: Client| async move {
-///     let _membership = Group::new(&client, "/workers")?.join(&"worker-7").await?;
-///     std::future::pending::<Result<(), RecipeError>>().await
+///     let group = Group::new(&client, "/workers")?;
+///     loop {
+///         let membership = group.join(&"worker-7").await?;
+///         membership.lost().await;
+///     }
 /// };
 /// // `open` is, for example, `|| Client::connect("zk1:2181,zk2:2181")`.
-/// across_sessions(open, work).await??;
+/// let ended: Result<(), RecipeError> = across_sessions(open, work).await?;
+/// ended?;
 /// # Ok(())
 /// # }
 /// ```
