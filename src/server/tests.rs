@@ -8,6 +8,8 @@ mod pairs;
 mod session_files;
 mod shared_session;
 mod virtual_clock;
+mod warnings;
+mod without_tokio;
 
 use std::fs;
 use std::net::TcpListener;

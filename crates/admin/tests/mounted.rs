@@ -103,6 +103,14 @@ fn page_shows_nodes_although_the_runtime_of_an_earlier_request_is_idle() {
     }
 }
 
+#[test]
+fn page_names_the_remedy_if_there_is_no_runtime() {
+    let admin = AdminService::new();
+    let _server = futures::executor::block_on(builder(&admin, 1).start()).unwrap();
+    let (status, body) = futures::executor::block_on(ask(&admin, "GET", "/api/tree?path=/"));
+    assert!(status == 503 && body.contains("with_tokio"), "{status} {body}");
+}
+
 #[derive(Clone, Default, serde::Serialize, serde::Deserialize)]
 struct Idle;
 
