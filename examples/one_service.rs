@@ -5,6 +5,7 @@
 //! active worker.
 #![expect(clippy::disallowed_methods, reason = "this program measures real time")]
 use std::fs::{self, File};
+use std::future::ready;
 use std::io::{self, BufRead as _, BufReader};
 use std::path::Path;
 use std::process::{self, Child, Command, Stdio};
@@ -14,7 +15,7 @@ use std::{collections::BTreeMap, env, error::Error, net::TcpListener, thread};
 use quorate::Server;
 use quorate::client::{Client, ClientOptions};
 use quorate::node::entropy;
-use quorate::recipes::{Config, Group, Leadership, Lock, Members};
+use quorate::recipes::{Config, Group, Leadership, Lock, Members, across_sessions};
 use quorate::remote::ConnectOptions;
 
 type Result<T = ()> = std::result::Result<T, Box<dyn Error + Send + Sync>>;
@@ -59,13 +60,16 @@ async fn run_process(number: u16, dir: &Path, port: u16) -> Result {
     // The session of a killed process expires after this time.
     client.session_timeout = Duration::from_secs(1);
     let name = number.to_string();
+    // After a session expiry, the service starts again with a new client.
+    let work = |client| run_service(client, &name, dir);
     if let Some(own) = clients.get(usize::from(number) - 1) {
         let builder = Server::builder(dir.join(&name)).members(number.into(), (1..).zip(peers));
         let server = builder.clients(own).start().await?;
-        return run_service(server.client_with(client)?, &name, dir).await;
+        return across_sessions(|| ready(server.client_with(client.clone())), work).await?;
     }
     let options = ConnectOptions { client, ..ConnectOptions::new()? };
-    run_service(Client::connect_with(&clients.join(","), options).await?, &name, dir).await
+    let builder = Client::builder(clients.join(",")).options(options);
+    across_sessions(|| builder.clone().into_future(), work).await?
 }
 
 /// Starts all processes, kills the active worker, and waits for the next one.

@@ -19,8 +19,8 @@ async fn main() -> Result<ExitCode, Box<dyn Error>> {
     };
     let client = Client::connect(servers).await?;
     let outcome = run(&client, path, command).await;
-    // Closing the session also releases the lock.
-    client.close().await?;
+    // Closing the session also releases the lock. It fails if the session has expired, which `outcome` explains better.
+    drop(client.close().await);
     outcome
 }
 

@@ -26,11 +26,16 @@ type Result<T = ()> = std::result::Result<T, Box<dyn Error + Send + Sync>>;
 const BATCH: usize = 20;
 const BATCHES_AFTER_KILL: usize = 10;
 
-/// Runs a server, and works on jobs. Once, a leader's worker gets stuck with its claim.
+/// Runs a server and a worker.
 async fn serve(dir: &str, own: &str, clients: &str, seeds: &str) -> Result {
     let builder = Server::builder(dir).address(own).seeds(seeds.split(',')).clients(clients);
     let server = builder.session_timeout(Duration::from_secs(5)).machine::<Jobs>("jobs").start().await?;
-    let client = server.client()?;
+    // A session's claims end with it, so after an expiry the worker simply starts again.
+    server.coordinate(|client| work(&server, client, own)).await?
+}
+
+/// Works on jobs. Once, a leader's worker gets stuck with its claim.
+async fn work(server: &Server, client: Client, own: &str) -> Result {
     let jobs = client.machine::<Jobs>("jobs");
     loop {
         let Watched { value: (_, _, free), watch } = jobs.query(()).watch().await?;
