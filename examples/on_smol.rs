@@ -1,4 +1,5 @@
-//! quorate on another runtime: `smol` runs the servers and the client, and provides the clock.
+//! quorate without any dependency on tokio: `smol` runs the servers and the client, and provides the clock. For seeds, TLS, services
+//! and remote clients on smol, see the example `without_tokio` instead.
 //!
 //! The library includes no runtime. It needs an executor that polls its futures, and a [`Clock`], which has two
 //! methods. `quorate::node::SystemClock` works everywhere. This example builds a clock from smol's own timers.
