@@ -20,6 +20,10 @@ mod guide {
     struct TestingYourService;
     #[doc = include_str!("../docs/guide/setup.md")]
     struct Setup;
+    #[doc = include_str!("../docs/guide/session-expiry.md")]
+    struct SessionExpiry;
+    #[doc = include_str!("../docs/guide/without-tokio.md")]
+    struct WithoutTokio;
     #[doc = include_str!("../docs/guide/client.md")]
     struct Client;
     #[doc = include_str!("../docs/guide/leader-election.md")]
