@@ -13,14 +13,7 @@ use super::Client;
 /// A task of the client's driver. It is dropped with this value, or when the session ends.
 #[derive(Debug)]
 pub(crate) struct Background {
-    alive: oneshot::Sender<Infallible>,
-}
-
-impl Background {
-    /// Returns whether the task has completed, or was dropped with its driver.
-    pub(crate) fn has_ended(&self) -> bool {
-        self.alive.is_canceled()
-    }
+    _alive: oneshot::Sender<Infallible>,
 }
 
 /// The tasks of a driver.
@@ -40,7 +33,7 @@ impl Client {
         let (alive, dropped) = oneshot::channel();
         // This fails only if the session has ended.
         drop(self.handle.background.unbounded_send(select(dropped, Box::pin(task)).map(drop).boxed()));
-        Background { alive }
+        Background { _alive: alive }
     }
 }
 

@@ -21,6 +21,7 @@ mod created;
 mod driver;
 mod entries;
 mod error;
+mod frozen;
 mod lease;
 pub(crate) mod lines;
 mod lost_guards;
@@ -73,6 +74,7 @@ pub use created::Created;
 pub use driver::ClientDriver;
 pub use entries::Entries;
 pub use error::ClientError;
+pub(crate) use frozen::FrozenWarning;
 pub(crate) use lost_guards::LostMark;
 pub use multi::Multi;
 pub use options::ClientOptions;
@@ -359,11 +361,6 @@ impl Client {
     pub(crate) fn for_shared_nodes(&self, timeout: Duration) -> Self {
         let timeout = Some(self.timeout.map_or(timeout, |own| own.min(timeout)));
         Self { timeout, default_acl: None, keeps_parents: false, ..self.clone() }
-    }
-
-    /// Returns the error of all calls, once the session has ended.
-    pub(crate) fn ended(&self) -> Option<ClientError> {
-        self.handle.shared.ended()
     }
 
     /// Returns whether the session certainly lives.

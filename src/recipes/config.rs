@@ -9,11 +9,10 @@ use futures::stream::Stream;
 use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 
-use crate::client::{Client, SessionState};
+use crate::client::{Background, Client, FrozenWarning, SessionState};
 use crate::peer::EnsembleProblem;
 use crate::types::ZnodePath;
 
-use super::updating::Updating;
 use super::{Mirror, MirrorChange, MirrorChanges, RecipeError};
 
 /// Configuration that is stored in a node as JSON, and decoded again whenever it changes. The value is cached, so
@@ -50,7 +49,8 @@ use super::{Mirror, MirrorChange, MirrorChanges, RecipeError};
 /// ```
 pub struct Config<T> {
     current: Arc<Mutex<Arc<T>>>,
-    updating: Option<Arc<Updating>>,
+    frozen: Arc<FrozenWarning>,
+    _updating: Option<Arc<Background>>,
 }
 
 impl<T: DeserializeOwned> Config<T> {
@@ -89,7 +89,8 @@ impl<T: DeserializeOwned> Config<T> {
             other => (source.last_value().unwrap_or(initial), other.and_then(Result::err)),
         };
         let current = Arc::new(Mutex::new(Arc::new(value)));
-        let config = Self { current: Arc::clone(&current), updating: None };
+        let frozen = FrozenWarning::new(client, "Config", &source.path);
+        let config = Self { current: Arc::clone(&current), frozen, _updating: None };
         Ok((config, ConfigChanges { current, changes, first_error, source }))
     }
 
@@ -108,15 +109,14 @@ impl<T: DeserializeOwned> Config<T> {
         T: Send + Sync + 'static,
     {
         let (config, mut changes) = Self::open_or_initial(client, path, initial).await?;
-        let path = changes.source.path.clone();
-        let updating = Updating::start(client, "Config", path, async move {
+        let updating = client.in_background(async move {
             while let Some(change) = changes.next().await {
                 if let Err(error) = change {
                     tracing::warn!(%error, "the configuration keeps its value");
                 }
             }
         });
-        Ok(Self { updating: Some(Arc::new(updating)), ..config })
+        Ok(Self { _updating: Some(Arc::new(updating)), ..config })
     }
 }
 
@@ -124,16 +124,18 @@ impl<T> Config<T> {
     /// Returns the last good value.
     #[must_use]
     pub fn get(&self) -> Arc<T> {
-        if let Some(updating) = &self.updating {
-            updating.warn_if_frozen();
-        }
+        self.frozen.check();
         Arc::clone(&self.current.lock())
     }
 }
 
 impl<T> Clone for Config<T> {
     fn clone(&self) -> Self {
-        Self { current: Arc::clone(&self.current), updating: self.updating.clone() }
+        Self {
+            current: Arc::clone(&self.current),
+            frozen: Arc::clone(&self.frozen),
+            _updating: self._updating.clone(),
+        }
     }
 }
 

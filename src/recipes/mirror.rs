@@ -8,7 +8,7 @@ use std::task::{Context, Poll, ready};
 use futures::stream::{self, Stream};
 use parking_lot::Mutex;
 
-use crate::client::{Client, NodeData, SessionState};
+use crate::client::{Client, FrozenWarning, NodeData, SessionState};
 use crate::node::SpinGuard;
 use crate::types::ZnodePath;
 
@@ -22,6 +22,8 @@ use super::mirror_updater::{Scope, Updater};
 /// [`MirrorChanges`] keeps the copy up to date, but only while you poll that stream. The root of the copy need not exist, and can
 /// be deleted and created again. The client must be allowed to read the root; other nodes that it may not read are left
 /// out. The copy follows changes of these permissions. If the root becomes unreadable, the stream ends with an error.
+///
+/// The copy freezes when its session ends, and the next read logs a warning. So create a mirror in each session.
 ///
 /// ```
 /// # use quorate::client::Client;
@@ -45,6 +47,7 @@ use super::mirror_updater::{Scope, Updater};
 pub struct Mirror {
     client: Client,
     copy: Arc<Mutex<MirrorCopy>>,
+    frozen: Arc<FrozenWarning>,
 }
 
 impl Mirror {
@@ -90,6 +93,7 @@ impl Mirror {
     /// be out of date.
     #[must_use]
     pub fn get(&self, path: &str) -> Option<NodeData> {
+        self.frozen.check();
         self.copy.lock().nodes.get(path).cloned()
     }
 
@@ -97,6 +101,7 @@ impl Mirror {
     /// for long: while it exists, the next change has to copy the whole map.
     #[must_use]
     pub fn nodes(&self) -> Arc<BTreeMap<ZnodePath, NodeData>> {
+        self.frozen.check();
         Arc::clone(&self.copy.lock().nodes)
     }
 
@@ -108,6 +113,11 @@ impl Mirror {
     #[must_use]
     pub fn is_synced(&self) -> bool {
         self.copy.lock().is_synced && self.client.state() == SessionState::Connected
+    }
+
+    /// Makes the mirror's warnings name the recipe that contains it.
+    pub(super) fn within(self, recipe: &'static str, path: &ZnodePath) -> Self {
+        Self { frozen: FrozenWarning::new(&self.client, recipe, path), ..self }
     }
 
     /// Returns the pass that will handle the events that have arrived by now.
@@ -130,6 +140,7 @@ impl Mirror {
         levels: usize,
     ) -> Result<(Self, MirrorChanges), RecipeError> {
         let copy = Arc::new(Mutex::new(MirrorCopy::default()));
+        let frozen = FrozenWarning::new(client, "Mirror", &root);
         let scope = Scope { client: client.without_timeout(), root, levels };
         let updater = Updater::start(scope, Arc::clone(&copy)).await?;
         let changes = stream::try_unfold(updater, async |mut updater| {
@@ -137,7 +148,7 @@ impl Mirror {
             Ok(Some((change, updater)))
         });
         let changes = MirrorChanges { changes: Box::pin(changes), spin_guard: SpinGuard::default() };
-        Ok((Self { client: client.clone(), copy }, changes))
+        Ok((Self { client: client.clone(), copy, frozen }, changes))
     }
 }
 

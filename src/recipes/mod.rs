@@ -62,7 +62,6 @@ mod semaphore;
 mod sessions;
 mod several;
 mod shards;
-mod updating;
 mod value;
 
 #[cfg(feature = "tokio-no-provider")]

@@ -1,9 +1,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::super::updating::Updating;
 use super::super::{Mirror, RecipeError};
 use super::{Shard, Shards};
+use crate::client::Background;
 use crate::types::ZnodePath;
 
 /// The first and the longest pause between two looks for an owner. A move takes a few writes.
@@ -21,7 +21,7 @@ pub struct Router {
     shards: Shards,
     path: ZnodePath,
     owners: Mirror,
-    updating: Arc<Updating>,
+    _updating: Arc<Background>,
 }
 
 /// Where a request for a key belongs.
@@ -47,14 +47,15 @@ impl Shards {
         self.prepare().await?;
         let path = self.node("owners")?;
         let (owners, mut changes) = Mirror::of_children(&self.client, &path).await?;
-        let updating = Updating::start(&self.client, "Router", self.path.clone(), async move {
+        let updating = self.client.in_background(async move {
             while let Some(change) = changes.next().await {
                 if let Err(error) = change {
                     tracing::warn!(%error, "a router for shards is no longer updated");
                 }
             }
         });
-        Ok(Router { shards: self.clone(), path, owners, updating: Arc::new(updating) })
+        let owners = owners.within("Router", &self.path);
+        Ok(Router { shards: self.clone(), path, owners, _updating: Arc::new(updating) })
     }
 }
 
@@ -104,7 +105,6 @@ impl Router {
     /// has ended.
     #[must_use]
     pub fn owner(&self, shard: u32) -> Option<String> {
-        self.updating.warn_if_frozen();
         let node = self.owners.get(self.path.child(&shard.to_string()).as_str());
         let node = node.filter(|_| !self.shards.client.state().is_final())?;
         Some(String::from_utf8_lossy(&node.bytes()).into_owned())

@@ -12,7 +12,9 @@ use super::own_thread::host;
 use super::*;
 use crate::LocalEnsemble;
 use crate::node::{Clock, Sleep};
-use crate::recipes::{Config, Lock, MultiLock, Registration, RwLock, Semaphore, Shards, across_sessions};
+use crate::recipes::{
+    Config, Lock, Mirror, MultiLock, Registration, RwLock, Semaphore, Shards, across_sessions,
+};
 use crate::service::ServiceHandle;
 use crate::types::Now;
 
@@ -100,14 +102,16 @@ fn copies_that_are_used_after_an_expiry_warn_once_but_not_after_a_close() {
             let (client, _) = client_of(&ensemble).await;
             let _unused = Config::follow(&client, "/unused", 1).await.unwrap();
             let config = Config::follow(&client, "/config", 1).await.unwrap();
+            let (mirror, _changes) = Mirror::of_node(&client, "/mirror").await.unwrap();
             let router = Shards::new(&client, "/shards", 1).unwrap().router().await.unwrap();
             if expires { ensemble.expire_session(&client).await } else { client.close().await }.unwrap();
             client.session_lost().await;
             for _ in 0..2 {
-                assert_eq!((*config.get(), router.owner(0)), (1, None));
+                assert_eq!((*config.get(), router.owner(0), mirror.nodes().len()), (1, None, 0));
             }
-            assert_eq!(log.warnings("`Config` is still in use"), warnings);
-            assert_eq!(log.warnings("`Router` is still in use"), warnings);
+            for recipe in ["Config", "Router", "Mirror"] {
+                assert_eq!(log.warnings(&format!("`{recipe}` is still in use")), warnings, "{recipe}");
+            }
         }
     });
 }
