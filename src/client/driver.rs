@@ -59,6 +59,8 @@ pub struct ClientDriver {
     last_heartbeat: Time,
     /// The time that [`report_validity`](Self::report_validity) last passed to the `Client` handles.
     valid_until: Option<Time>,
+    /// The end of the last lease that was logged as having run out.
+    logged_lease_end: Time,
     /// How many watch events this connection has delivered.
     events: u64,
     /// The value that [`report_access`](Self::report_access) last passed to the `Client` handles.
@@ -114,6 +116,7 @@ impl ClientDriver {
             last_delivery: now,
             last_heartbeat: now,
             valid_until: None,
+            logged_lease_end: Time::ZERO,
             events: 0,
             access: None,
             alarm: Alarm::default(),
@@ -156,6 +159,7 @@ impl ClientDriver {
         // `take_work` may have queued a close request. Before sending it, notify the `Client` handles that the session is
         // no longer valid.
         self.report_validity();
+        self.warn_if_lease_ran_out(now);
         any |= self.handle_deliveries(context, now)?;
         any |= self.handle_deadline(now)?;
         any |= self.dial(context);
@@ -449,6 +453,22 @@ impl ClientDriver {
         if valid_until != self.valid_until {
             self.valid_until = valid_until;
             self.shared.set_valid_until(valid_until);
+        }
+    }
+
+    /// A partitioned client learns of an expiry only when it reconnects, so work that ignores its guard continues until then.
+    fn warn_if_lease_ran_out(&mut self, now: Time) {
+        if let Some(until) = self.valid_until
+            && self.session.has_owned_nodes
+            && self.logged_lease_end < until
+            && until <= now
+        {
+            self.logged_lease_end = until;
+            tracing::warn!(
+                session = ?self.session.id(),
+                "no server confirmed the session in time, so its lease has run out, and other clients may acquire its locks. Work \
+                 under a guard keeps running unless it stops at `Guard::lost`"
+            );
         }
     }
 

@@ -62,6 +62,8 @@ impl Lock {
     /// Waits until this client holds the lock. Dropping the future cancels the attempt, and leaves no ephemeral node or
     /// watch behind.
     ///
+    /// **Holding the guard does not stop your work when the lock is lost.** For long work, wait for [`Guard::lost`] in a `select!`.
+    ///
     /// # Errors
     ///
     /// Returns an error if the session ends, or if the servers refuse a request.

@@ -58,6 +58,8 @@ impl Semaphore {
     /// Waits until this client has a permit. Dropping the future cancels the attempt, and leaves no ephemeral node or
     /// watch behind.
     ///
+    /// **Holding the guard does not stop your work when the permit is lost.** For long work, wait for [`Guard::lost`] in a `select!`.
+    ///
     /// # Errors
     ///
     /// Returns an error if the session ends, or if the servers refuse a request.

@@ -19,6 +19,9 @@ pub(super) const REOPEN_DELAY: Duration = Duration::from_millis(100);
 /// notices the expiry first and returns, its result is discarded, even if it is `Ok`. So create a shutdown signal outside of `work`,
 /// and pass a clone of it to each session, for example a `CancellationToken`.
 ///
+/// A partitioned client learns of the expiry only when it reconnects, and `work` keeps running until then. So work under a lock must
+/// still stop at [`Guard::lost`](super::Guard::lost).
+///
 /// When `work` returns while its session lives, the session is closed, and this returns the result. So `open` must create a new
 /// client at each call. Do not pass a `Server`'s `shared_client`, because closing it fails the calls of its other users. In a service,
 /// use `SessionScope::spawn` instead of this function, which returns at the first `Unavailable`.

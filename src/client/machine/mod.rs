@@ -64,6 +64,8 @@ pub(super) struct SessionMachine {
     releases: Releases,
     subscriptions: Subscriptions,
     closing: bool,
+    /// Whether a recipe has ever held something in this session, such as a lock.
+    pub(super) has_owned_nodes: bool,
     /// The calls that were answered since [`take_answered`](Self::take_answered) was last called.
     answered: Load,
 }
@@ -135,6 +137,7 @@ impl SessionMachine {
             releases: Releases::default(),
             subscriptions: Subscriptions::default(),
             closing: false,
+            has_owned_nodes: false,
             answered: Load::default(),
         }
     }
@@ -516,6 +519,7 @@ impl SessionMachine {
         let missed = take_missed(&mut reply);
         match (call.body, &reply.result) {
             (CallBody::Own(_), Ok(Answer::Written(written))) => {
+                self.has_owned_nodes = true;
                 owned = Created::last_of(written)
                     .map(|created| OwnedNode::new(created, self.dropped.clone(), self.releases.clone()));
             }

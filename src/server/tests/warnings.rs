@@ -83,6 +83,7 @@ fn request_behind_a_lost_guard_of_its_own_client_is_an_error() {
         futures::future::join_all(guards.iter().map(|guard| guard.lost())).await;
 
         drop((shared.read().await.unwrap(), two.acquire().await.unwrap()));
+        assert_eq!(log.warnings("its lease has run out"), 1);
         assert_eq!(log.lines_with(TEXT), 0, "no request has waited behind a lost guard");
         assert_logged(&log, 1, TEXT, lock.acquire()).await;
         assert_logged(&log, 2, TEXT, shared.try_write()).await;
