@@ -12,6 +12,9 @@ use super::recheck::changed;
 /// As soon as `count` clients wait, they enter as a group. Further clients wait for the next group, which enters after the
 /// first one has left.
 ///
+/// A member whose session expires is treated as having left, so the others continue without it. Use one path for all rounds, or store the
+/// round's number in the tree. With a path from a local counter, a restarted member waits one round behind the others, indefinitely.
+///
 /// ```
 /// # use quorate::client::Client;
 /// # use quorate::recipes::{DoubleBarrier, RecipeError};
