@@ -30,10 +30,15 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(25);
 pub(super) type OpenStorage =
     dyn Fn(ClusterId, ServerId) -> BoxFuture<'static, Result<Arc<dyn Storage>, StorageError>> + Send + Sync;
 
-/// The settings of a [`Server`](super::Server). [`start`](Self::start) checks them.
+/// A builder that configures and starts a [`Server`](super::Server). The settings are validated when you call [`start`](Self::start).
 ///
-/// The servers of an ensemble find each other in one of two ways. With an [`address`](Self::address) and
-/// [`seeds`](Self::seeds), they number themselves and keep their own list. With [`members`](Self::members), you do both.
+/// Choose one of two ways for the servers to find each other:
+///
+/// * **Seed discovery.** Set [`address`](Self::address) and [`seeds`](Self::seeds). The servers, called *replicas* in this mode, assign
+///   their own ids and manage the membership automatically as they start and stop.
+/// * **Static membership.** Pass every server's id and address to [`members`](Self::members), and make membership changes yourself.
+///
+/// Servers on different hosts also need a [`secret`](Self::secret) or a [`security`](Self::security) setting.
 #[must_use = "nothing is started until `start` is awaited"]
 pub struct ServerBuilder {
     // The private fields depend on each other. Only `Setup::parse` reads them.
@@ -84,7 +89,7 @@ pub struct ServerBuilder {
     pub(super) connections: usize,
 }
 
-/// # Replicas that find each other
+/// # Seed discovery and bootstrapping
 impl ServerBuilder {
     pub(super) fn new(dir: PathBuf) -> Self {
         Self {
@@ -131,125 +136,165 @@ impl ServerBuilder {
         }
     }
 
-    /// Sets the address at which the others reach this replica, as `host:port`. It may differ at each start.
+    /// Sets the `host:port` that this replica advertises to the other replicas. The address may change between restarts, because a
+    /// replica is identified by its data directory.
     ///
-    /// The replica listens there. If the host is a name other than `localhost`, it listens at every IPv4 address of the machine,
-    /// or at every IPv6 address if the name has only those.
+    /// The replica also listens on this address, unless you set [`listen`](Self::listen) or [`streams`](Self::streams). If `host` is a
+    /// DNS name other than `localhost`, the replica listens on all IPv4 interfaces, or on all IPv6 interfaces if the name resolves only
+    /// to IPv6 addresses.
+    #[doc(alias("advertise", "advertised_address"))]
     pub fn address(self, address: impl Into<String>) -> Self {
         Self { address: Some(address.into()), ..self }
     }
 
-    /// Sets where to look for other replicas, each as `host:port`. A name may have several addresses, and may resolve late or
-    /// change. It is enough that the seeds lead to one running replica.
+    /// Sets the addresses at which this replica looks for the other replicas, each as `host:port`.
+    ///
+    /// The seeds only need to reach one running replica. A seed may be a DNS name that has several addresses, does not resolve yet, or
+    /// changes over time.
     #[doc(alias("discovery", "join"))]
     pub fn seeds(self, seeds: impl IntoIterator<Item = impl Into<String>>) -> Self {
         Self { seeds: Some(seeds.into_iter().map(Into::into).collect()), ..self }
     }
 
-    /// Sets the name of the ensemble. A new replica joins no replicas of another name, even if its seeds lead there and the
-    /// secret or the authority is the same. A replica without a name goes with any, so a rollout can add one.
+    /// Sets the ensemble's name, which keeps a new replica from joining the wrong ensemble.
+    ///
+    /// A new replica does not join replicas that have a different name, even if its seeds reach them and they share its secret or CA. A
+    /// replica without a name matches any name, so you can name an existing ensemble in a rolling update.
+    #[doc(alias("cluster_name"))]
     pub fn name(self, name: impl Into<String>) -> Self {
         Self { name: Some(name.into()), ..self }
     }
 
-    /// Sets the zone of this replica: a rack, a data centre, or whatever else fails as a whole. The votes are spread evenly
-    /// over the zones.
+    /// Sets this replica's failure domain, such as a rack, an availability zone or a data centre. The leader spreads the voters evenly
+    /// across the zones.
+    #[doc(alias("rack", "failure_domain", "availability_zone"))]
     pub fn zone(self, zone: impl Into<String>) -> Self {
         Self { zone: Some(zone.into()), ..self }
     }
 
-    /// Sets how many replicas found the ensemble and vote in it; 3 by default. Further replicas are observers. An existing
-    /// ensemble takes a new number once all its running replicas were started with it.
-    #[doc(alias("single_node", "standalone"))]
+    /// Sets the number of voters, from 1 to 31. The default is 3.
+    ///
+    /// This is also the number of replicas that must be running to bootstrap a new ensemble. Any further replicas join as observers.
+    ///
+    /// To change the number in an existing ensemble, restart all running replicas with the new value, or call
+    /// [`Server::set_voters`](super::Server::set_voters).
+    #[doc(alias("single_node", "standalone", "replication_factor"))]
     pub fn voters(self, voters: usize) -> Self {
         Self { voters: Some(voters), ..self }
     }
 
-    /// Sets how long a member may be absent before it is removed; 60 seconds by default. A removed replica may return. The
-    /// leader's setting counts.
+    /// Sets how long a member may be unreachable before the leader removes it from the ensemble. The default is 60 seconds, and only
+    /// the current leader's setting applies. A replica that was removed in this way rejoins automatically if it comes back.
     ///
-    /// A voter loses its vote earlier: when it stops, or after five seconds of absence. It keeps its vote and its place as long
-    /// as no observer can take over. With `None`, an absent member keeps both in any case, unless a new replica has its
-    /// address.
+    /// Voters are replaced sooner. When a voter stops, or has been unreachable for five seconds, the leader promotes an observer and
+    /// demotes the voter. If no observer is available, the voter normally remains a voter, and is not removed.
+    ///
+    /// `None` turns automatic replacement off. A member that stops or is unreachable is then neither demoted nor removed, unless a new
+    /// replica starts at its address.
+    #[doc(alias("autopilot", "dead_server_cleanup"))]
     pub fn replace_after(self, absence: impl Into<Option<Duration>>) -> Self {
         Self { replace_after: Some(absence.into()), ..self }
     }
 
-    /// Sets whether this server may bootstrap an ensemble; by default it may. That happens once all its voters run and
-    /// none has data.
+    /// Sets whether this server may bootstrap a new ensemble (*to found* an ensemble means to bootstrap it). The default is `true`,
+    /// unless you pass a [`config`](Self::config).
     ///
-    /// So enough servers without data, which reach no server with data, bootstrap a second ensemble. To rule that out, pass `false`
-    /// once the ensemble exists.
-    #[doc(alias("bootstrap"))]
+    /// Servers bootstrap an ensemble once all of its voters are running and none of them has data. This applies to both seed discovery
+    /// and static membership.
+    ///
+    /// **Pass `false` once the ensemble exists.** Otherwise, enough servers with empty data directories that cannot reach any server
+    /// with data will bootstrap a second ensemble, which is a split brain.
+    #[doc(alias("bootstrap", "initial_cluster_state", "autocreate"))]
     pub fn may_found(self, may_found: bool) -> Self {
         Self { founders: Some(Founders::all_voters_if(may_found)), ..self }
     }
 
-    /// Bootstraps the ensemble with the data of a [backup](crate::backup), instead of none. Give all replicas the same backup. This
-    /// has no effect on a replica that has data, or that finds an ensemble. With `may_found(false)`, any other replica logs an
-    /// error, and waits for an ensemble.
+    /// Restores a [backup](crate::backup) when the replicas bootstrap a new ensemble, instead of starting with no data. Give every
+    /// replica the same backup file. Requires seed discovery.
     ///
-    /// Clients of the old ensemble may still hold locks. So the bootstrap waits until no replica of it has answered for
-    /// [`Timing::session_max`], which is 60 seconds by default.
+    /// Clients of the old ensemble may still hold locks, so the bootstrap waits until no replica of the old ensemble has responded for
+    /// [`Timing::session_max`] (60 seconds by default).
+    ///
+    /// The backup is ignored if this replica already has data, or if its seeds reach an existing ensemble. If neither is the case but
+    /// `may_found(false)` forbids the bootstrap, the replica logs an error and keeps waiting for an ensemble.
     #[doc(alias("bootstrap", "restore"))]
     pub fn found_from(self, backup: impl Into<PathBuf>) -> Self {
         Self { backup: Some(backup.into()), ..self }
     }
 
-    /// Sets the lowest epoch of an ensemble that is [bootstrapped from a backup](Self::found_from); see
+    /// Sets the lowest epoch at which an ensemble that is [restored from a backup](Self::found_from) may start. Requires `found_from`.
+    ///
+    /// Use this to keep fencing tokens increasing across a restore even if the clocks are wrong; see
     /// [`FoundingOptions::min_epoch`](crate::backup::FoundingOptions::min_epoch).
     pub fn min_epoch(self, epoch: Epoch) -> Self {
         Self { min_epoch: Some(epoch), ..self }
     }
 }
 
-/// # A fixed list
+/// # Static membership, custom transports and custom storage
 impl ServerBuilder {
-    /// Sets the id of this server, and the id and address of each server. Use this in place of seeds.
+    /// Configures static membership instead of seed discovery. `own` is this server's id, and `members` lists the id and `host:port` of
+    /// every server, including this one.
     ///
-    /// A custom [`transport`](Self::transport) gets these addresses, unless they are empty or all the same.
+    /// All members are voters, except those that you pass to [`observers`](Self::observers). Failed servers are not replaced
+    /// automatically.
+    ///
+    /// These addresses are also passed to a custom [`transport`](Self::transport), unless they are empty or all the same.
+    #[doc(alias("initial_cluster", "static_membership", "peers", "myid"))]
     pub fn members(self, own: u64, members: impl IntoIterator<Item = (u64, impl Into<String>)>) -> Self {
         let members = members.into_iter().map(|(id, address)| (ServerId::new(id), address.into())).collect();
         Self { members: Some((ServerId::new(own), members)), ..self }
     }
 
-    /// Sets which of the [`members`](Self::members) do not vote.
+    /// Sets which of the [`members`](Self::members) are observers. An observer replicates the data and serves clients, but does not
+    /// vote.
+    #[doc(alias("learners", "non_voting"))]
     pub fn observers(self, observers: impl IntoIterator<Item = u64>) -> Self {
         Self { observers: observers.into_iter().map(ServerId::new).collect(), ..self }
     }
 
-    /// Sets the id of the ensemble of these [`members`](Self::members); 1 by default. Ensembles that could reach each other by
-    /// mistake need different ids.
+    /// Sets the cluster id of an ensemble that is configured with [`members`](Self::members). The default is 1.
+    ///
+    /// Give ensembles different ids if their servers could reach each other by mistake.
+    #[doc(alias("cluster_id"))]
     pub fn cluster(self, cluster: ClusterId) -> Self {
         Self { cluster: Some(cluster), ..self }
     }
 
-    /// Sets the whole configuration of the node, in place of [`members`](Self::members). The addresses are those in its ensemble.
-    /// It also decides whether the server may bootstrap one, unless you call [`may_found`](Self::may_found). If that call
-    /// contradicts one of [`set_founds_when_all_are_new`](crate::peer::PeerConfig::set_founds_when_all_are_new), it may not.
+    /// Configures static membership from a complete [`NodeConfig`], instead of [`members`](Self::members). The servers' addresses are
+    /// taken from the ensemble in `config`.
+    ///
+    /// `config` also determines whether this server may bootstrap an ensemble, unless you call [`may_found`](Self::may_found). If
+    /// `may_found` contradicts an explicit call of
+    /// [`set_founds_when_all_are_new`](crate::peer::PeerConfig::set_founds_when_all_are_new), the server logs a warning and does not
+    /// bootstrap.
     pub fn config(self, config: NodeConfig) -> Self {
         Self { config: Some(config), ..self }
     }
 
-    /// Carries the frames between the servers over the host's own transport. Needs a fixed list; with seeds, use
-    /// [`streams`](Self::streams).
+    /// Sends the traffic between servers over a custom [`Transport`] instead of the built-in TCP transport. Requires static membership;
+    /// with seed discovery, use [`streams`](Self::streams).
     ///
-    /// With a [`secret`](Self::secret) and [`listen`](Self::listen), the server also has a port for workers and tools. The secret
-    /// does not protect the transport.
+    /// If you also set a [`secret`](Self::secret), together with [`listen`](Self::listen) or `streams`, the server accepts workers and
+    /// tools there. The secret protects only those connections, and not your transport.
     pub fn transport(self, transport: Arc<dyn Transport>) -> Self {
         Self { transport: Some(transport), ..self }
     }
 
-    /// Keeps the data in the host's own storage, and not in the directory. Needs a fixed list; with seeds, use
-    /// [`open_storage`](Self::open_storage).
+    /// Stores the server's data in a custom [`Storage`] instead of the data directory. Requires static membership; with seed discovery,
+    /// use [`open_storage`](Self::open_storage).
     pub fn storage(self, storage: Arc<dyn Storage>) -> Self {
         Self { storage: Some(storage), ..self }
     }
 
-    /// Keeps the data in the storage that `open` returns, once the ids of the ensemble and of this server are known. Each pair of ids
-    /// needs data of its own. `open` may be called several times; each storage is closed and dropped before the next call.
+    /// Stores the server's data in a custom [`Storage`], which the server opens by calling `open` once it knows its cluster id and
+    /// server id. Unlike [`storage`](Self::storage), this also works with seed discovery.
     ///
-    /// A replica with seeds still keeps its ids in the directory. So keep or delete the directory and the storage together.
+    /// `open` must keep the data of each pair of ids separate. It may be called several times, but the previous storage is always
+    /// closed and dropped before the next call.
+    ///
+    /// With seed discovery, the replica still records its ids in the data directory, so always keep or delete the directory and the
+    /// storage together.
     pub fn open_storage<S, F>(self, open: impl Fn(ClusterId, ServerId) -> F + Send + Sync + 'static) -> Self
     where
         S: Storage + 'static,
@@ -263,42 +308,65 @@ impl ServerBuilder {
     }
 }
 
-/// # The links between the servers
+/// # Connections between servers
 impl ServerBuilder {
-    /// Authenticates and encrypts the links with a secret that all servers share: at least 32 random bytes. White space around a
-    /// text is ignored. Anyone who has the secret can read and change all data.
+    /// Authenticates and encrypts the connections between servers with a shared secret.
     ///
-    /// The same port then also serves [workers](crate::remote::worker_secret), and the tools of the program `quorate`.
+    /// Give every server the same secret, of at least 32 random bytes. If the secret is text, leading and trailing whitespace is
+    /// ignored. **Anyone who has the secret can read and change all data.**
     ///
-    /// Without a secret or another [`security`](Self::security), the servers use only loopback addresses.
+    /// With a secret, the port that the servers use also accepts [workers](crate::remote::worker_secret) and the tools of the `quorate`
+    /// binary.
+    ///
+    /// Without a secret or a [`security`](Self::security) setting, the servers use only loopback addresses.
+    #[doc(alias("shared_secret", "psk"))]
     pub fn secret(self, secret: impl AsRef<[u8]>) -> Self {
         Self { secret: Some(secret.as_ref().to_vec()), ..self }
     }
 
-    /// Also accepts servers, workers and tools that have this secret. That lets the [`secret`](Self::secret) change without an
-    /// outage, in three rollouts: add the new one here, swap the two, and remove the old one.
+    /// Accepts a second secret from servers, workers and tools, so that you can rotate the [`secret`](Self::secret) without an outage.
+    ///
+    /// A rotation takes three rollouts:
+    ///
+    /// 1. Pass the new secret to `other_secret`.
+    /// 2. Swap the two secrets.
+    /// 3. Remove the old secret.
+    #[doc(alias("rotate_secret"))]
     pub fn other_secret(self, secret: impl AsRef<[u8]>) -> Self {
         Self { other_secret: Some(secret.as_ref().to_vec()), ..self }
     }
 
-    /// Uses certificates or a trusted network, in place of a secret. With seeds, each certificate must have the name
+    /// Secures the connections between servers with mutual TLS, or declares the network trusted. Use this instead of a
+    /// [`secret`](Self::secret).
+    ///
+    /// With seed discovery, every replica's certificate must be valid for the name
     /// [`TlsConfig::REPLICA_NAME`](crate::transport::tcp::TlsConfig::REPLICA_NAME).
+    #[doc(alias("tls", "mtls"))]
     pub fn security(self, security: Security) -> Self {
         Self { security: Some(security), ..self }
     }
 
-    /// Listens at another address than the one that the others use, as behind NAT.
+    /// Sets the local address to bind, if it differs from the address at which the other servers reach this one, for example behind
+    /// NAT.
+    #[doc(alias("bind"))]
     pub fn listen(self, listen: SocketAddr) -> Self {
         Self { listen: Some(listen), ..self }
     }
 
-    /// Binds no port, and uses the host's own streams instead. The host must accept streams while [`start`](Self::start) waits.
-    /// Needs a secret or a [`security`](Self::security).
+    /// Carries the connections between servers over streams that your application provides, for example through its HTTP port. The
+    /// server then binds no port for them.
+    ///
+    /// Your application must already be accepting streams while [`start`](Self::start) is waiting, because the servers need them to
+    /// find each other. Requires a [`secret`](Self::secret) or a [`security`](Self::security) setting, and cannot be combined with
+    /// [`listen`](Self::listen).
     pub fn streams(self, streams: Streams) -> Self {
         Self { streams: Some(streams), ..self }
     }
 
-    /// Sets the queue limits and timeouts of the links.
+    /// Sets the queue sizes and timeouts of the connections between servers. These limits do not apply to a custom
+    /// [`transport`](Self::transport).
+    ///
+    /// The builder raises `idle_timeout` to the sync timeout of the server's [`timing`](Self::timing) if it is shorter than that.
     pub fn link_limits(self, link_limits: TcpLimits) -> Self {
         Self { link_limits, ..self }
     }
@@ -306,148 +374,204 @@ impl ServerBuilder {
 
 /// # The server and its clients
 impl ServerBuilder {
-    /// Sets the timeouts of elections and sessions.
+    /// Sets the timeouts for heartbeats, elections and sessions. This replaces the [`Timing`] in a [`config`](Self::config).
+    #[doc(alias("tick_time", "election_timeout", "heartbeat_interval"))]
     pub fn timing(self, timing: Timing) -> Self {
         Self { timing: Some(timing), ..self }
     }
 
-    /// Sets the limits of the server.
+    /// Sets the server's limits on memory, request sizes and work. This replaces the [`Limits`] in a [`config`](Self::config).
     pub fn limits(self, limits: Limits) -> Self {
         Self { limits: Some(limits), ..self }
     }
 
-    /// Sets whether this server's own clients answer reads on their callers' threads. By default they do.
+    /// Sets whether clients in this process may execute reads on the calling thread, which saves a round trip to the server's thread.
+    /// The default is `true`.
     pub fn direct_reads(self, allowed: bool) -> Self {
         Self { direct_reads: Some(allowed), ..self }
     }
 
-    /// Sets whether the server runs on a thread of its own, so that a busy host causes no election. By default it does, unless it
-    /// starts in a tokio runtime with a custom [`transport`](Self::transport), [`storage`](Self::storage) or [`Streams::new`]. If it
-    /// starts while tokio's time is paused, only a replica with seeds and more than one voter does. In the simulator, or with a
-    /// virtual [`clock`](Self::clock), it never does.
+    /// Sets whether the server runs on a dedicated thread, so that a busy application does not cause leader elections.
     ///
-    /// Machines and monitors run on that thread too, but the tasks that they spawn go to the host's runtime. Clients always stay
-    /// on the host's runtime, so that a host that hangs loses its locks.
+    /// State machines and monitors run on the server's thread too, but any tasks that they spawn run on your tokio runtime. Clients
+    /// always run on your runtime, so that an application that hangs loses its session and its locks.
+    ///
+    /// The default is `true`, with two exceptions for a server that is started inside a tokio runtime:
+    ///
+    /// * It is `false` with a custom [`transport`](Self::transport), a custom storage ([`storage`](Self::storage) or
+    ///   [`open_storage`](Self::open_storage)) or [`Streams::new`], because your code may depend on that runtime.
+    /// * It is `false` while tokio's time is paused, unless the server uses seed discovery with more than one voter.
+    ///
+    /// In the simulator, or with a virtual [`clock`](Self::clock), the server never uses a dedicated thread, regardless of this
+    /// setting.
+    #[doc(alias("dedicated_thread"))]
     pub fn own_thread(self, has_own_thread: bool) -> Self {
         Self { own_thread: Some(has_own_thread), ..self }
     }
 
-    /// Sets the clock of the server and its clients, and the seed of its random numbers. Use this to test a service in tokio's
-    /// paused time, or in a simulator such as turmoil. The links and a service use tokio's timers, so the clock must follow those.
+    /// Sets the clock that the server and its clients use, and the seed for the server's random numbers. Use this to test a service in
+    /// tokio's paused time, or in a simulator such as turmoil.
     ///
-    /// With a [virtual](Clock::is_virtual) clock, no real time, thread or entropy decides anything. Ports and the directory stay
-    /// real, so pass [`Streams::new`] or a [`transport`](Self::transport), and a [`storage`](Self::storage). The streams then get the
-    /// [`seeds`](Self::seeds) without a lookup of their names.
+    /// The clock must advance in step with tokio's time, because the connections between servers and the `service` module use tokio's
+    /// timers.
     ///
-    /// **Each start of each server needs another seed,** because ids and the passwords of sessions come from it. Outside tests, use
-    /// [`entropy`](crate::node::entropy). A whole [`config`](Self::config) keeps its own seed.
+    /// With a [virtual](Clock::is_virtual) clock, the server's behaviour does not depend on real time, threads or system entropy. It
+    /// would still use real ports and a real data directory, so also pass [`Streams::new`] or a [`transport`](Self::transport), and a
+    /// [`storage`](Self::storage). The [`seeds`](Self::seeds) are then passed to your streams unchanged, without a DNS lookup.
+    ///
+    /// **Use a different seed for every server and every restart,** because ids and session passwords are derived from it. Outside
+    /// tests, take the seed from [`entropy`](crate::node::entropy). A [`config`](Self::config) contains its own seed, which this call
+    /// does not replace.
     #[doc(alias("turmoil", "start_paused", "deterministic"))]
     pub fn clock(self, clock: Arc<dyn Clock>, seed: [u8; 32]) -> Self {
         Self { clock: Some((clock, seed)), ..self }
     }
 
-    /// Sets how long a [stop](super::Server::stop) waits while the quorum needs this replica, or its disk hangs; 25 seconds by
-    /// default. In a service, it counts from the signal. Set it a few seconds below the time after which the process is killed.
+    /// Sets how long [`Server::stop`](super::Server::stop) may wait while the quorum still needs this replica, or while its disk is not
+    /// responding. The default is 25 seconds, which fits Kubernetes' default grace period of 30 seconds.
+    ///
+    /// Set it a few seconds below the time that your supervisor allows between SIGTERM and SIGKILL. In a [service](crate::service), the
+    /// timeout starts at the shutdown signal, so it includes the drain.
+    #[doc(alias("shutdown_timeout"))]
     pub fn stop_timeout(self, stop_timeout: Duration) -> Self {
         Self { stop_timeout, ..self }
     }
 
-    /// Adds a state machine of the host. It takes effect once all members have it. Clients reach it by
+    /// Registers a custom replicated state machine under `name`.
+    ///
+    /// The state machine becomes active once every member of the ensemble has registered it. Clients access it with
     /// [`Client::machine`](crate::Client::machine).
+    #[doc(alias("state_machine"))]
     pub fn machine<M: Machine>(self, name: &str) -> Self {
         Self { machines: self.machines.with::<M>(name), ..self }
     }
 
-    /// Adds the next version of a [`machine`](Self::machine); see [`Machines::with_upgrade`].
+    /// Registers `New` as the next version of the state machine `name`, with a conversion from `Old`. Register `Old` as well, with
+    /// [`machine`](Self::machine).
+    ///
+    /// `Old` remains in effect until every member has both types; see [`Machines::with_upgrade`].
     pub fn machine_upgrade<Old: Machine, New: Machine + From<Old>>(self, name: &str) -> Self {
         Self { machines: self.machines.with_upgrade::<Old, New>(name), ..self }
     }
 
-    /// Keeps a second copy of each machine, so that no write waits for a snapshot; see [`Machines::with_second_copies`].
+    /// Keeps a second copy of each state machine, so that writes do not stall while the state is cloned for a snapshot.
+    ///
+    /// This doubles the state machines' memory, and applies each command twice; see [`Machines::with_second_copies`].
     pub fn second_copies(self) -> Self {
         Self { machines: self.machines.with_second_copies(), ..self }
     }
 
-    /// Keeps a machine's version until a client asks for a higher one; see [`Machines::holding`].
+    /// Keeps the state machine `name` at its current version until a client explicitly upgrades it. Until then, you can roll back to
+    /// the previous build; see [`Machines::holding`].
     pub fn hold_machine(self, name: &str) -> Self {
         Self { machines: self.machines.holding(name), ..self }
     }
 
-    /// Deletes a machine once all members ask for that; see [`Machines::removing`].
+    /// Deletes the state machine `name` and its state, once every member of the ensemble runs with this setting; see
+    /// [`Machines::removing`].
     pub fn remove_machine(self, name: &str) -> Self {
         Self { machines: self.machines.removing(name), ..self }
     }
 
-    /// Keeps the commands in this range of the log from the machines, after a panic has stopped all servers. The error names the
-    /// range, and all servers need the same one; see [`Machines::skipping_range`].
+    /// Skips the state machine commands in a range of zxids. Use this to recover after a panic in a state machine has stopped all
+    /// servers.
+    ///
+    /// The error with which the servers stopped names the range. Give every server the same range; see [`Machines::skipping_range`].
     pub fn skip_commands(self, zxids: RangeInclusive<Zxid>) -> Self {
         Self { machines: self.machines.skipping_range(zxids), ..self }
     }
 
-    /// Adds a monitor.
+    /// Adds a [`Monitor`] that observes the server's inputs and outputs, such as the one from `quorate-admin`. Call this repeatedly to
+    /// add several monitors.
     pub fn monitor(mut self, monitor: Arc<dyn Monitor>) -> Self {
         self.monitors.push(monitor);
         self
     }
 
-    /// Withholds the server's vote until a leader has synchronised it. Use this for one start, after its directory was restored
-    /// from an older image.
+    /// Sets whether the server abstains from voting until a leader has resynchronised it. The default is `false`.
+    ///
+    /// Set this for the first start after you restore the data directory from an older disk image, because the image may be missing
+    /// writes that this server has acknowledged.
     pub fn waits_for_sync(self, waits_for_sync: bool) -> Self {
         Self { waits_for_sync, ..self }
     }
 
-    /// Sets whether [`start`](Self::start) waits until the stored data is loaded; by default it does. Otherwise
-    /// [`Server::stopped`](super::Server::stopped) reports data that cannot be loaded.
+    /// Sets whether [`start`](Self::start) waits until the server has loaded its stored data. The default is `true`.
+    ///
+    /// With `false`, `start` can succeed even though the data turns out to be unusable. The server then stops, and
+    /// [`Server::stopped`](super::Server::stopped) returns the reason.
     pub fn waits_for_recovery(self, waits_for_recovery: bool) -> Self {
         Self { waits_for_recovery, ..self }
     }
 
-    /// Sets the session timeout of the clients of [`Server::client`](super::Server::client) and
-    /// [`Server::coordinate`](super::Server::coordinate); 10 seconds by default. After that time, the locks and shards of a
-    /// dead process pass on.
+    /// Sets the session timeout of the clients that this server creates, as in [`Server::client`](super::Server::client) and
+    /// [`Server::coordinate`](super::Server::coordinate). The default is 10 seconds.
     ///
-    /// The leader grants at most [`Timing::session_max`], which is 60 seconds by default. For more, raise that on all servers.
+    /// When a process dies, its session expires after this time, which releases its locks and shards to other processes.
+    ///
+    /// The leader grants at most [`Timing::session_max`] (60 seconds by default). For a longer timeout, raise that limit on all
+    /// servers.
+    #[doc(alias("lease_ttl"))]
     pub fn session_timeout(mut self, timeout: Duration) -> Self {
         self.client_options.session_timeout = timeout;
         self
     }
 
-    /// Sets whether a start after a crash ends the sessions of the dead process, so that its shards and locks pass on at once. By
-    /// default they pass on after the [session timeout](Self::session_timeout). This applies to the sessions of
-    /// [`Server::coordinate`](super::Server::coordinate) and of a [service](crate::service), and both processes need the option.
+    /// Sets whether a restart after a crash immediately closes the dead process's sessions, which releases their locks and shards. The
+    /// default is `false`, so they are released only after the [session timeout](Self::session_timeout).
     ///
-    /// In return, a [lease](crate::Client::valid_until) holds only while its process and its tokio runtime live. Work that outlives
-    /// them, such as a child process or a request on its way to a database, can overlap with the next holder's. Guard that work
-    /// with a [fencing token](crate::recipes::Guard::token).
+    /// This applies to the sessions of [`Server::coordinate`](super::Server::coordinate) and of a [service](crate::service). The option
+    /// must be set in both the process that crashed and the process that replaces it.
     ///
-    /// A locked file in the directory proves that the process has ended. That needs Linux. After a reboot, on another machine, in a
-    /// copy of the directory, or with a fixed list and a custom storage, the session expires as usual. That can also happen if the server
-    /// has stopped before its process. Leave the option off if you clone running virtual machines with their memory, because such a clone looks
-    /// like its original.
+    /// # Risks
+    ///
+    /// With this option, a [lease](crate::Client::valid_until) is valid only while its process and its tokio runtime are running. Work
+    /// that outlives them, such as a child process or a database request in flight, can overlap with the next holder's work. Protect
+    /// such work with a [fencing token](crate::recipes::Guard::token).
+    ///
+    /// Leave the option off if you clone running virtual machines with their memory. A clone cannot be distinguished from its original,
+    /// so it could close a session that the original is still using.
+    ///
+    /// # When the option has no effect
+    ///
+    /// The new process uses a file lock in the data directory to prove that the previous process has exited. Without that proof, the
+    /// old session expires after its timeout as usual. This is the case:
+    ///
+    /// * on operating systems other than Linux;
+    /// * after a reboot, on a different host, or in a copy of the data directory;
+    /// * with static membership and a custom storage, because such a server has no data directory;
+    /// * sometimes, if the previous server stopped before its process exited.
     pub fn end_previous_session(self, ends_previous_session: bool) -> Self {
         Self { ends_previous_session, ..self }
     }
 
-    /// Accepts clients in other processes at `host:port`; see [`Client::connect`](crate::Client::connect).
+    /// Opens a port at `host:port` for clients in other processes, which connect with [`Client::connect`](crate::Client::connect).
     ///
-    /// The [`secret`](Self::secret) does not protect this port. Workers with a secret use the port of the servers instead.
-    /// Outside loopback, the server logs a warning unless [`client_tls`](Self::client_tls) requires certificates.
+    /// **The [`secret`](Self::secret) does not protect this port.** The server therefore logs a warning if the address is not a
+    /// loopback address, unless [`client_tls`](Self::client_tls) requires client certificates. Workers that have a secret do not need
+    /// this port, because they connect to the port that the servers use.
+    #[doc(alias("client_port"))]
     pub fn clients(self, address: impl Into<String>) -> Self {
         Self { clients: Some(address.into()), ..self }
     }
 
-    /// Like [`clients`](Self::clients), without the warning. Everyone who reaches this port can read and change the data.
+    /// Opens the same port as [`clients`](Self::clients), but without logging the warning. Use this only on a trusted network, because
+    /// anyone who can reach the port can read and change the data.
     pub fn open_clients(self, address: impl Into<String>) -> Self {
         Self { clients_are_open: true, ..self.clients(address) }
     }
 
-    /// Encrypts the connections of those clients.
+    /// Enables TLS on the [`clients`](Self::clients) port, with these certificates.
     pub fn client_tls(self, certificates: ClientTlsConfig) -> Self {
         Self { client_tls: Some(certificates), ..self }
     }
 
-    /// Sets how many of those clients may be connected, and how many workers with a secret; see
+    /// Sets the maximum number of connections on the [`clients`](Self::clients) port. The same limit applies separately to workers that
+    /// connect with a secret.
+    ///
+    /// The default is 500. Each connection needs a file descriptor; see
     /// [`RemoteClients::with_limit`](crate::remote::RemoteClients::with_limit).
+    #[doc(alias("max_connections"))]
     pub fn connections(self, connections: usize) -> Self {
         Self { connections, ..self }
     }

@@ -68,17 +68,22 @@ struct Start {
 }
 
 impl ServerBuilder {
-    /// Starts the server. With [a thread of its own](Self::own_thread), this works on any executor. Otherwise call it within a
-    /// tokio runtime that has I/O and time enabled. A server that was started within a tokio runtime ends with that runtime.
+    /// Validates the settings and starts the server.
     ///
-    /// A replica with seeds and an empty directory waits here until it has founded the ensemble with the others, or was admitted
-    /// to it. Any other server waits only for its own data, and the calls of its clients wait for a quorum. Dropping the future
-    /// has the effect of a crash, which is safe.
+    /// A replica that uses seed discovery and has an empty data directory waits here until it has joined an existing ensemble, or has
+    /// bootstrapped a new one with the other replicas. Any other server only loads its stored data and does not wait for a quorum,
+    /// although its clients' requests do.
+    ///
+    /// If the server runs on [a dedicated thread](Self::own_thread), you can await this on any executor. Otherwise, call it inside a
+    /// tokio runtime that has I/O and time enabled. In both cases, a server that was started inside a tokio runtime stops when that
+    /// runtime shuts down.
+    ///
+    /// It is safe to drop the future. That has the same effect as a crash during startup, from which the next start recovers.
     ///
     /// # Errors
     ///
-    /// Returns an error if the settings are invalid, an address cannot be bound, a thread cannot be started, the directory or its
-    /// data cannot be used, or the replica must not take part.
+    /// Returns an error if the settings are invalid, an address cannot be bound, a thread cannot be spawned, the data directory or the
+    /// backup cannot be used, or the replica cannot join the ensemble. See [`StartError`].
     pub async fn start(self) -> Result<Server, StartError> {
         self.boxed_start().await
     }
