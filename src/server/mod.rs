@@ -47,9 +47,10 @@ const MAX_VOTERS: usize = 31;
 /// How long each of the two steps of a stop may outlast `stop_timeout`.
 const OVERTIME: Duration = Duration::from_secs(1);
 
-/// A running server of the ensemble, inside your own process.
+/// A quorate server that runs embedded in your process, as one member of an ensemble.
 ///
-/// Each replica of your service starts one, with the same call at every start. Only the address differs.
+/// Each replica of your service starts one server. All replicas use the same settings apart from their address and zone, both on the
+/// first start and on every restart.
 ///
 /// ```no_run
 /// use quorate::Server;
@@ -62,10 +63,15 @@ const OVERTIME: Duration = Duration::from_secs(1);
 /// # }
 /// ```
 ///
-/// Dropping it stops the server, unless you keep a clone of its [`Node`].
+/// Use [`shared_client`](Self::shared_client) for plain reads and writes, and [`coordinate`](Self::coordinate) for locks, watches and
+/// anything else that belongs to a session.
 ///
-/// It runs on [a dedicated thread](ServerBuilder::own_thread), but its clients need a tokio runtime. On a different executor, start it
-/// inside [`with_tokio`](crate::with_tokio).
+/// Call [`stop`](Self::stop) to shut down gracefully. Dropping the `Server` also stops it, unless you keep a clone of its [`Node`], but
+/// does not give the leader time to promote a replacement.
+///
+/// The server normally runs on [a dedicated thread](ServerBuilder::own_thread), but its clients need a tokio runtime. If you use a
+/// different executor, start the server inside [`with_tokio`](crate::with_tokio).
+#[doc(alias("embedded", "replica"))]
 pub struct Server {
     node: Node,
     certificates: Arc<Certificates>,
@@ -91,26 +97,32 @@ pub struct Server {
 }
 
 impl Server {
-    /// Begins the settings of a server that keeps its data in `dir`. The directory is created if it does not exist.
+    /// Returns a builder for a server whose data directory is `dir`. The directory is created at startup if it does not exist.
+    #[doc(alias("data_dir"))]
     pub fn builder(dir: impl Into<PathBuf>) -> ServerBuilder {
         ServerBuilder::new(dir.into())
     }
 
-    /// Returns a client with a live session, for plain reads and writes. Call this for each request, and do not keep the result.
+    /// Returns a client with a live session, for plain reads and writes.
     ///
-    /// All callers share one session, which is replaced once it has ended. While the session is live, this only clones a handle.
-    /// Without a quorum it waits, so put a deadline around the whole request. Cancel-safe.
+    /// Call this for each request instead of keeping the client. All callers share one session, which the server replaces after it has
+    /// expired or been closed. While the session is live, this call only clones a handle. Without a quorum the call waits, so put a
+    /// timeout on the whole request. It is cancel-safe.
     ///
-    /// Callers may be on different tokio runtimes. The session lives while any of those runs.
+    /// Callers may be on different tokio runtimes. The session is kept alive as long as any of those runtimes is running.
     ///
-    /// No write is repeated in a new session. A call that is under way at the expiry fails with
-    /// [`SessionExpired`](ClientError::SessionExpired), and may have been executed. Locks, watches, ephemeral nodes and
-    /// credentials end with their session, so use [`coordinate`](Self::coordinate) for those. Do not give this client to a
-    /// [`Registration`](crate::recipes::Registration) or to [`across_sessions`](crate::recipes::across_sessions), which close its session.
+    /// # When the session expires
+    ///
+    /// Writes are never retried in the new session. A request that is in flight when the session expires fails with
+    /// [`SessionExpired`](ClientError::SessionExpired), and may or may not have been executed.
+    ///
+    /// Locks, watches, ephemeral nodes and credentials are lost with their session, so use [`coordinate`](Self::coordinate) for them.
+    /// Do not pass this client to a [`Registration`](crate::recipes::Registration) or to
+    /// [`across_sessions`](crate::recipes::across_sessions), because they close the session, which all other callers are using too.
     ///
     /// # Errors
     ///
-    /// Returns an error if the server has stopped, and the errors of [`client`](Self::client).
+    /// Returns an error if the server has stopped, and in the same cases as [`client`](Self::client).
     pub async fn shared_client(&self) -> Result<Client, ClientError> {
         loop {
             let open = || new_client(&self.node, self.client_options.clone());
@@ -123,22 +135,24 @@ impl Server {
         }
     }
 
-    /// Starts a client of this server, with a session of its own. Its calls wait while the server has no quorum. Once the session
-    /// has expired, they all fail; [`shared_client`](Self::shared_client) and [`coordinate`](Self::coordinate) continue then.
+    /// Creates a client that is connected to this server and has its own session.
+    ///
+    /// The client's requests wait while the server has no quorum. Once its session has expired, all of its requests fail, and you need
+    /// a new client. [`shared_client`](Self::shared_client) and [`coordinate`](Self::coordinate) open a new session for you instead.
     ///
     /// # Errors
     ///
-    /// Returns an error if the [session timeout](ServerBuilder::session_timeout) is zero, or if neither this call nor the start was
-    /// within a tokio runtime.
+    /// Returns an error if the [session timeout](ServerBuilder::session_timeout) is zero, or if there is no tokio runtime to run the
+    /// client. The client runs on the caller's runtime, or else on the runtime in which the server was started.
     pub fn client(&self) -> Result<Client, ClientError> {
         self.client_with(self.client_options.clone())
     }
 
-    /// Like [`client`](Self::client), with other options.
+    /// Creates a client as [`client`](Self::client) does, but with the given options.
     ///
     /// # Errors
     ///
-    /// Returns an error if an option is invalid, or there is no tokio runtime.
+    /// Returns an error if an option is invalid, or if there is no tokio runtime to run the client.
     pub fn client_with(&self, options: ClientOptions) -> Result<Client, ClientError> {
         let (client, driver) = new_client(&self.node, options)?;
         self.runtime()?.spawn(driver);
@@ -158,16 +172,20 @@ impl Server {
         Handle::try_current().ok().or_else(|| self.host.clone()).ok_or(ClientError::NoRuntime)
     }
 
-    /// Runs `work` with a new client, and again with another one each time the session expires; see
-    /// [`across_sessions`](crate::recipes::across_sessions). Returns the result of `work` once its session is closed. Without a
-    /// quorum, it waits for that only 1.5 seconds, and the next start on this directory finishes the close.
+    /// Runs `work` with a new client, and restarts it with a new client and session each time the session expires. Use this for locks,
+    /// leader election, watches and ephemeral nodes; see [`across_sessions`](crate::recipes::across_sessions).
     ///
-    /// Only an expiry restarts `work`. If it returns because a guard was [lost](crate::recipes::Guard::lost), or after a clone of the
-    /// client was [closed](Client::close), this returns too. So acquire a lost lock again in a loop, and do not close the client.
+    /// When `work` returns, this closes the session and returns the result of `work` inside `Ok`. Without a quorum, it waits only 1.5
+    /// seconds for the session to close, and the next server that starts in this data directory finishes closing it. A server with
+    /// static membership and a custom storage has no data directory, so its session expires instead.
+    ///
+    /// Only session expiry restarts `work`. If `work` returns because a guard was [lost](crate::recipes::Guard::lost), or because a
+    /// clone of its client was [closed](Client::close), this call returns too. Your code should therefore reacquire a lost lock in a
+    /// loop, and should not close the client.
     ///
     /// # Errors
     ///
-    /// If the server stops first, drops `work` and returns the reason.
+    /// If the server stops before `work` has completed, this drops `work` and returns the reason as the outer error.
     pub async fn coordinate<T, E: From<ClientError>, Work: Future<Output = Result<T, E>>>(
         &self,
         work: impl FnMut(Client) -> Work,
@@ -189,24 +207,39 @@ impl Server {
         }
     }
 
-    /// Waits until the server has stopped, and returns why. Then its directory can be opened again.
+    /// Waits until the server has stopped, and returns the reason. This does not itself stop the server.
+    ///
+    /// When it returns, the server has released its data directory, so a new server can open it.
     pub async fn stopped(&self) -> StopReason {
         self.has_ended.cancelled().await;
         dropped::reason(self.ended.clone()).await
     }
 
-    /// Stops the server, and waits until its directory can be opened again. Call this at every SIGTERM, whether or not the
-    /// process will return. Sessions continue at the other servers.
+    /// Shuts the server down gracefully, and waits until it has released its data directory.
     ///
-    /// A replica with seeds first hands its vote to an observer, if there is one. It stays a member for
-    /// [`replace_after`](ServerBuilder::replace_after). If the quorum ends with this replica, it also stays while other
-    /// replicas drain their [services](crate::service::ServiceHandle), so that those can save their work.
+    /// Call this on every SIGTERM, whether or not the process will be restarted. It does not close any sessions, so clients that can
+    /// reach a different server keep theirs.
     ///
-    /// Both waits together take at most five seconds, also without a quorum. They take longer only while the quorum would end
-    /// without this replica, and a slow observer could still take the vote. The server then waits for its disk, and for a machine
-    /// that is being cloned or encoded.
+    /// With seed discovery, the replica waits for two things before it stops:
     ///
-    /// After [`stop_timeout`](ServerBuilder::stop_timeout), this logs an error and returns all the same.
+    /// * If it is a voter and an observer is available, it waits for the leader to promote the observer in its place, unless
+    ///   `replace_after(None)` has turned automatic replacement off.
+    /// * If the quorum would be lost without it, it waits for other replicas that are still draining their
+    ///   [services](crate::service::ServiceHandle), so that they can save their work.
+    ///
+    /// The stopped replica remains a member until the leader removes it after [`replace_after`](ServerBuilder::replace_after). To
+    /// remove it immediately, call [`leave`](Self::leave) instead.
+    ///
+    /// # How long it takes
+    ///
+    /// The two waits together normally take at most five seconds, even without a quorum. The replica waits longer only if the quorum
+    /// would be lost without it and a slow observer could still be promoted. After that, every server waits for its disk, and for any
+    /// state machine that is being cloned or encoded.
+    ///
+    /// If the shutdown is not complete after [`stop_timeout`](ServerBuilder::stop_timeout), this logs an error and returns anyway, at
+    /// most two seconds later. If a disk or a state machine is hung, the data directory then stays locked until the hung call returns
+    /// or the process exits.
+    #[doc(alias("graceful_shutdown", "shutdown"))]
     pub async fn stop(self) {
         self.boxed_stop().await;
     }
@@ -262,14 +295,21 @@ impl Server {
         }
     }
 
-    /// Like [`stop`](Self::stop), but the replica is removed from the members at once. If this replica votes, an observer takes its place; without one, the ensemble has
-    /// one voter fewer until a replica joins. If the replica is started again, it joins again.
+    /// Removes this replica from the ensemble, and then stops the server. Unlike [`stop`](Self::stop), which leaves the replica a
+    /// member for a while, this makes the membership change immediately.
     ///
-    /// This waits while the other voters have no quorum. Dropping the future stops the server.
+    /// If this replica is a voter, the leader promotes an observer in its place. If no observer is available, the ensemble has one
+    /// voter fewer until another replica joins. A replica that has left rejoins if you start it again.
+    ///
+    /// A membership change needs a quorum, so this call waits for as long as the other voters have none. Dropping the future stops the
+    /// server.
     ///
     /// # Errors
     ///
-    /// Returns an error if the server was started without seeds, or is the only member. It stops all the same.
+    /// Returns [`NoSeeds`](ReplicaError::NoSeeds) if the server uses static membership, [`LastMember`](ReplicaError::LastMember) if it
+    /// is the only member, and [`Stopped`](ReplicaError::Stopped) if it stops before it has been removed. The server is stopped in all
+    /// of these cases too.
+    #[doc(alias("decommission", "member_remove"))]
     pub async fn leave(self) -> Result<(), ReplicaError> {
         let left = match &self.replica {
             Some(replica) => self.unless_stopped(replica.depart(Departure::Leave)).await,
@@ -279,13 +319,18 @@ impl Server {
         left
     }
 
-    /// Sets how many replicas vote, for the whole ensemble and across restarts. Returns once the number is stored. Observers
-    /// become voters, or voters observers, as soon as that is possible. The number holds until the next call, or until all
-    /// replicas are started with a changed [setting](ServerBuilder::voters).
+    /// Changes the number of voters in the whole ensemble, without restarting any replica.
+    ///
+    /// This returns once the ensemble has stored the number. The leader then promotes observers or demotes voters as soon as it can.
+    ///
+    /// The number survives restarts. It applies until the next call, or until all running replicas have been restarted with a changed
+    /// [`voters`](ServerBuilder::voters) setting.
     ///
     /// # Errors
     ///
-    /// Returns an error if the server was started without seeds, or the number is not from 1 to 31.
+    /// Returns an error if the server uses static membership, if `voters` is not between 1 and 31, if the write to the ensemble fails,
+    /// or if the server stops first. In the last two cases, the number may still have been stored.
+    #[doc(alias("resize", "promote", "demote"))]
     pub async fn set_voters(&self, voters: usize) -> Result<(), ReplicaError> {
         self.replica.as_ref().ok_or(ReplicaError::NoSeeds)?;
         let node = self.node.clone();
@@ -305,26 +350,30 @@ impl Server {
         }
     }
 
-    /// Replaces the certificates that this server uses for connections to other servers, without a restart. Use this to
-    /// renew a certificate before it expires; see [`TcpTransport::replace_certificates`]. Does nothing if the server
-    /// has stopped, or has a transport of the host.
+    /// Replaces the certificates that this server uses for connections to other servers, without a restart. Use this to renew a
+    /// certificate before it expires; see [`TcpTransport::replace_certificates`].
     ///
-    /// Like a start, this checks neither the dates nor the issuer. An expired certificate is a [problem](Node::problems).
+    /// As at startup, the server checks neither the certificate's validity period nor its issuer. It reports an expired certificate as
+    /// a [health problem](Node::problems). The call does nothing if the server has stopped or uses a custom transport.
     ///
     /// [`TcpTransport::replace_certificates`]: crate::transport::tcp::TcpTransport::replace_certificates
     ///
     /// # Errors
     ///
-    /// Returns an error if the certificates cannot be used, or the server was started without any. Then nothing changes.
+    /// Returns an error if the new certificates cannot be used, or if the server was started without certificates. Nothing changes in
+    /// either case.
+    #[doc(alias("reload_certificates", "rotate_certificates"))]
     pub fn replace_certificates(&self, certificates: &TlsConfig) -> Result<(), TransportError> {
         self.certificates.replace_for_servers(certificates)
     }
 
-    /// Replaces the certificates for remote clients. New connections use them; existing ones are not affected.
+    /// Replaces the TLS certificates of the port for remote clients, without a restart. New connections use the new certificates, and
+    /// existing connections are not affected.
     ///
     /// # Errors
     ///
-    /// Returns an error if the certificates cannot be used, or the server was started without any. Then nothing changes.
+    /// Returns an error if the new certificates cannot be used, or if the server was started without
+    /// [`client_tls`](ServerBuilder::client_tls). Nothing changes in either case.
     pub fn replace_client_certificates(&self, certificates: &ClientTlsConfig) -> Result<(), TlsError> {
         self.certificates.replace_for_clients(certificates)
     }
@@ -333,8 +382,7 @@ impl Server {
         Arc::downgrade(&self.certificates)
     }
 
-    /// Returns the handle to the server. It gives access to the server's status and events, and opens connections for
-    /// your own protocols.
+    /// Returns the server's [`Node`], which provides its status and events, and opens connections for custom protocols.
     #[must_use]
     pub fn node(&self) -> &Node {
         &self.node
