@@ -13,34 +13,34 @@ use crate::storage::StorageError;
 use crate::transport::links::TransportError;
 use crate::types::ServerId;
 
-/// Why a [`Server`](super::Server) was not started. No port stays bound, and no data was lost.
+/// The reason why a [`Server`](super::Server) failed to start. Its ports have been released, and no data was lost.
 #[derive(Error)]
 #[non_exhaustive]
 pub enum StartError {
-    /// The settings are invalid, or the directory or the address cannot be used.
+    /// A limit, secret or certificate is invalid, or the server cannot use its data directory or its address. The message says which.
     #[error(transparent)]
     Embed(#[from] EmbedError),
-    /// The certificates for clients cannot be used.
+    /// The certificates passed to `client_tls` cannot be used.
     #[error(transparent)]
     Tls(#[from] TlsError),
-    /// The address for clients could not be bound.
+    /// The server could not bind the address passed to `clients`.
     #[error("cannot accept clients at {address}: {source}")]
     Clients {
-        /// The address.
+        /// The address that could not be bound.
         address: String,
-        /// The error of the operating system.
+        /// The operating system's error.
         source: io::Error,
     },
-    /// A setting of the builder is missing, malformed, or does not go with another one.
+    /// A builder setting is missing, is malformed, or conflicts with another setting. The message names the setting.
     #[error("{0}")]
     Settings(String),
-    /// The replica must not take part in the ensemble.
+    /// The replica cannot join the ensemble, or its number of voters is invalid.
     #[error(transparent)]
     Replica(#[from] ReplicaError),
-    /// The backup to bootstrap the ensemble from cannot be restored.
+    /// The backup passed to `found_from` cannot be restored, or `min_epoch` is too large.
     #[error(transparent)]
     Backup(#[from] BackupError),
-    /// The server stopped while it recovered its data.
+    /// The server stopped during startup, for example while it was loading its data.
     #[error(transparent)]
     Stopped(StopReason),
 }
@@ -52,12 +52,15 @@ impl fmt::Debug for StartError {
     }
 }
 
-/// Why a replica that was started with seeds cannot start, continue, or do what it was asked.
+/// The reason why a replica that uses seed discovery failed to start, had to stop, or could not complete a call.
 #[derive(Clone, PartialEq, Eq, Debug, Error)]
 #[non_exhaustive]
 pub enum ReplicaError {
-    /// A new replica has reached members of two ensembles, and has joined neither. Or this replica's directory is of an ensemble
-    /// with another name, to which no seed leads.
+    /// A new replica reached members of two different ensembles, and joined neither. Correct the seeds, or give each ensemble its own
+    /// secret.
+    ///
+    /// This error also occurs if the data directory appears to be a copy from a different service: it belongs to a running ensemble
+    /// that has a different name, and that the seeds do not reach.
     #[error(
         "{one} and {other} belong to two different ensembles, or differ in their `name`; correct the seeds, or give \
          each ensemble its own secret"
@@ -69,81 +72,84 @@ pub enum ReplicaError {
         /// The address of a member of the other.
         other: String,
     },
-    /// The replicas that would found the ensemble disagree about the number of voters.
+    /// The replicas that are bootstrapping the ensemble have different `voters` settings. Give them all the same value.
     #[error(
         "this replica expects {own} voters, but the one at {address} expects {other}; give all the same number"
     )]
     #[non_exhaustive]
     VotersDiffer {
-        /// This replica's number.
+        /// This replica's `voters` setting.
         own: usize,
-        /// The other replica's number.
+        /// The other replica's `voters` setting.
         other: usize,
         /// The other replica's address.
         address: String,
     },
-    /// Another running replica has the address of this one.
+    /// Another running replica advertises the same address as this one. Give each replica its own `address`.
     #[error("another running replica has the address {0}; give each replica its own address")]
     AddressInUse(String),
-    /// This replica's directory is a copy of that of the running replica at this address, or the other way round.
+    /// The replica at the given address is running with the same identity, because one of the two data directories is a copy of the
+    /// other. Restart this replica with an empty data directory.
     #[error("the replica at {0} runs on a copy of this directory; start this one with an empty directory")]
     Copied(String),
-    /// An operator has removed this server from the members.
+    /// An operator removed this server from the ensemble. It can rejoin only as a new replica, with an empty data directory.
     #[error(
         "server {0} was removed from the ensemble; to join as a new replica, start with an empty directory"
     )]
     Removed(ServerId),
-    /// This replica was absent for long during the bootstrap, and the other first voters have started again without it. Its
-    /// directory has no write that was acknowledged.
+    /// This replica was unreachable for too long during the bootstrap, so the other replicas restarted the bootstrap without it. Its
+    /// data directory contains no acknowledged writes. To join the others, restart it with an empty data directory.
     #[error(
         "the other founders have started again without this replica; to join them, start with an empty directory"
     )]
     Abandoned,
-    /// The directory has the data of a server with a fixed list, or has lost its file `replica`.
+    /// The data directory contains a server's data, but no `replica` file. Either the server used static membership, or the file was
+    /// lost.
     #[error(
         "{0} has the data of a server, but no file `replica`. If that file was lost and the other replicas serve, move the directory \
          away: the replica then joins again. If the server was not started with seeds, start it with its list of members. Otherwise \
          save its data with `backup::rescue`, and bootstrap a new ensemble from that backup"
     )]
     NotAReplica(String),
-    /// `may_found(false)` forbids what `found_from` asks for. Only 0.1.4 returns this; other releases keep waiting for an ensemble.
+    /// `may_found(false)` forbids the bootstrap that `found_from` asks for. Only 0.1.4 returns this error; other releases keep waiting
+    /// for an ensemble.
     #[error(
         "this replica finds no ensemble, and `may_found(false)` keeps it from founding one with `found_from`. If the ensemble \
          is lost for good, start all replicas with `may_found(true)`. Otherwise start the replicas that have data, and remove \
          `found_from`"
     )]
     MayNotFound,
-    /// The number of voters is out of range.
+    /// The number of voters is not between 1 and 31.
     #[error("{0} is not a number of voters; choose one from 1 to {MAX_VOTERS}")]
     VoterCount(usize),
-    /// The only member cannot leave. Its data is the ensemble.
+    /// The ensemble's only member cannot leave, because it holds the only copy of the data.
     #[error("the only member of the ensemble cannot leave it")]
     LastMember,
-    /// The call needs a server that was started with seeds.
+    /// The call requires seed discovery, but this server uses static membership. Use `Client::change_members` instead.
     #[error("this server has a fixed list of members; use `Client::change_members`")]
     NoSeeds,
-    /// The server stopped before the call was complete.
+    /// The server stopped before the call completed. The call may still have taken effect.
     #[error("the server has stopped; `Server::stopped` returns the reason")]
     Stopped,
-    /// The ensemble refused a write.
+    /// A request to the ensemble failed.
     #[error(transparent)]
     Client(#[from] ClientError),
 }
 
-/// Why a [`Server`](super::Server) has stopped. All writes that it acknowledged are in its storage.
+/// The reason why a [`Server`](super::Server) stopped. Every write that the server acknowledged is in its storage.
 #[derive(Clone, PartialEq, Error)]
 #[non_exhaustive]
 pub enum StopReason {
-    /// The host has stopped it.
+    /// Your application stopped the server.
     #[error("the server was asked to stop")]
     Requested,
-    /// It has failed.
+    /// The server hit a fatal error, for example in its storage or in a state machine.
     #[error(transparent)]
     Failed(NodeError),
-    /// It must not take part in the ensemble.
+    /// The replica can no longer take part in the ensemble, for example because an operator removed it.
     #[error(transparent)]
     Replica(ReplicaError),
-    /// Its tokio runtime has ended, or a monitor, transport or storage of the host has panicked.
+    /// The server's tokio runtime shut down, or a custom monitor, transport or storage panicked.
     #[error("the task of the server has ended: its runtime was shut down, or it has panicked")]
     Aborted,
 }
