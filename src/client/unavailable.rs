@@ -4,9 +4,10 @@ use std::fmt;
 
 use thiserror::Error;
 
-/// A [service](crate::service::ServiceHandle) has no session at the moment. Another replica may have one.
+/// The error that a [service](crate::service::ServiceHandle) returns while it has no usable session, because the replica is starting
+/// up, is shutting down, or cannot reach a quorum. Retry later, or use a different replica.
 ///
-/// With the feature `http`, `?` turns this into the status 503.
+/// With the feature `http`, `?` converts this error to HTTP status 503.
 #[derive(Clone, Copy, Eq, Error)]
 #[error("the service starts, stops or has no quorum; try again, or try another replica")]
 #[non_exhaustive]

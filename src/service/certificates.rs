@@ -12,14 +12,19 @@ use crate::transport::links::{TlsConfig, TransportError, check_issuer};
 const PART: &str = "the new certificate";
 
 impl<T> ServiceHandle<T> {
-    /// Replaces the certificates for connections to other servers, as [`Server::replace_certificates`](crate::Server::replace_certificates)
-    /// does. This needs neither a session nor a quorum, so it also ends an outage after an expiry. But a new replica that still
-    /// waits for its ensemble needs a restart.
+    /// Replaces the certificates for connections to other servers without a restart, as
+    /// [`Server::replace_certificates`](crate::Server::replace_certificates) does.
+    ///
+    /// This needs neither a session nor a quorum, so you can also use it to recover from an outage that an expired certificate has
+    /// caused. It does not work on a new replica that is still waiting to join its ensemble; restart that replica with the new
+    /// certificate.
     ///
     /// # Errors
     ///
-    /// Returns the errors of that call. Also returns an error if the new certificate is not valid now, if none of the new authorities
-    /// confirms it, or unless the [server runs](Self::node). Then the old certificates stay in use.
+    /// Returns an error in the same cases as `Server::replace_certificates`. It also returns an error if the new certificate has
+    /// expired or is not yet valid, if it does not verify against any CA in the new `authorities`, or if the
+    /// [server is not running](Self::node). After an error, the old certificates remain in use.
+    #[doc(alias("reload_certificates", "rotate_certificates"))]
     pub fn replace_certificates(&self, certificates: &TlsConfig) -> Result<(), TransportError> {
         let refused = |reason| TransportError::Tls { what: PART, reason };
         let current = self.certificates().map_err(refused)?;
@@ -28,13 +33,13 @@ impl<T> ServiceHandle<T> {
         current.replace_for_servers(certificates)
     }
 
-    /// Replaces the certificates for remote clients, as
+    /// Replaces the certificates for remote clients without a restart, as
     /// [`Server::replace_client_certificates`](crate::Server::replace_client_certificates) does.
     ///
     /// # Errors
     ///
-    /// Returns the errors of that call. Also returns an error if the new certificate is not valid now, or unless the
-    /// [server runs](Self::node). Then the old certificates stay in use.
+    /// Returns an error in the same cases as `Server::replace_client_certificates`. It also returns an error if the new certificate has
+    /// expired or is not yet valid, or if the [server is not running](Self::node). After an error, the old certificates remain in use.
     pub fn replace_client_certificates(&self, certificates: &ClientTlsConfig) -> Result<(), TlsError> {
         let refused = |cause| TlsError { part: PART, cause };
         let current = self.certificates().map_err(refused)?;

@@ -5,20 +5,20 @@ use thiserror::Error;
 
 use crate::server::{StartError, StopReason};
 
-/// Any error of the host's code.
+/// A boxed error of any type, as returned by your `set_up` function, tasks and jobs.
 pub type BoxError = Box<dyn Error + Send + Sync>;
 
-/// Why a [service](super::ServiceHandle) has ended before its shutdown.
+/// The reason why a [service](super::ServiceHandle) stopped without being asked to shut down.
 #[derive(Error)]
 #[non_exhaustive]
 pub enum ServiceError {
-    /// The server was not started.
+    /// The embedded server failed to start.
     #[error(transparent)]
     Start(#[from] StartError),
-    /// The server has stopped.
+    /// The embedded server stopped while the service was running.
     #[error(transparent)]
     Stopped(#[from] StopReason),
-    /// The set-up of a session has failed, or one of its tasks.
+    /// `set_up` or one of the session's tasks returned an error or panicked.
     #[error(transparent)]
     Failed(BoxError),
 }

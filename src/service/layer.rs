@@ -15,41 +15,52 @@ use tower_service::Service;
 use super::{Phase, ServiceHandle};
 
 impl<T: Send + Sync + 'static> ServiceHandle<T> {
-    /// Returns a `tower` layer for your HTTP routes, so that a shutdown waits for their open requests. Requires the feature `http`.
+    /// Returns a `tower` layer for your HTTP routes that makes a graceful shutdown wait for their in-flight requests. Requires the
+    /// feature `http`.
     ///
-    /// * The [drain](Self::with_drain) waits for each request, from its head until your HTTP server has buffered the end of its
-    ///   response. So it also covers uploads, and handlers that do not use this handle. While such a request is open, the handle admits
-    ///   new ones too.
-    /// * While the service stops or has no session, responses of HTTP/1 have `Connection: close`. A caller with a pool then opens
-    ///   a new connection, which the load balancer gives to another replica.
+    /// The layer does two things:
     ///
-    /// A connection that is idle throughout the pause, or uses HTTP/2, stays open. After the drain, its requests get
-    /// [`Unavailable`](super::Unavailable) from the handle, so its caller must retry the status 503.
+    /// * **It tracks each request** from the arrival of its headers until your HTTP server has buffered the end of the response. The
+    ///   [drain](Self::with_drain) waits for these requests, so it also covers uploads, and handlers that never use this handle. While
+    ///   a tracked request is in flight, [`current`](Self::current) and [`client`](Self::client) keep succeeding for all requests, even
+    ///   in the second half of the drain's `limit`.
+    /// * **It adds `Connection: close` to HTTP/1 responses** while the service is shutting down or has no session. A client with a
+    ///   connection pool then opens a new connection, which the load balancer sends to a different replica.
     ///
-    /// After [`run`](Self::run), shut your HTTP server down gracefully. Give it the limit of the drain to send what it has buffered.
+    /// After [`run`](Self::run) has returned, shut your HTTP server down gracefully, and allow it another `limit` to send the responses
+    /// that it has buffered.
     ///
-    /// The layer itself refuses no request, and ignores a connection once it is upgraded. So it may also wrap the health checks, and the
-    /// route of [`Streams::over_http`](crate::transport::streams::Streams::over_http). Keep endless responses outside of it, or each drain
-    /// lasts until its limit. A streaming call that carries the quorum, as with tonic, is such a response.
+    /// A connection that uses HTTP/2, or that is idle throughout the drain, never sees `Connection: close` and stays open. If a request
+    /// arrives on it after the drain, the handle returns [`Unavailable`](super::Unavailable), so clients must retry on status 503.
+    ///
+    /// # Which routes to wrap
+    ///
+    /// The layer never rejects a request itself, and stops tracking a connection once it has been upgraded. It is therefore safe to
+    /// wrap the health checks and the route of [`Streams::over_http`](crate::transport::streams::Streams::over_http).
+    ///
+    /// Do not wrap routes that stream endless responses, because every drain would then last for its whole `limit`. This includes a
+    /// streaming call that carries the quorum's traffic, for example over tonic.
     #[must_use]
+    #[doc(alias("middleware", "connection_draining"))]
     pub fn drain_layer(&self) -> DrainLayer {
         DrainLayer(Arc::new(self.clone()))
     }
 }
 
-/// The `tower` layer of [`ServiceHandle::drain_layer`].
+/// The `tower` layer that [`ServiceHandle::drain_layer`] returns.
 #[derive(Clone, Debug)]
 pub struct DrainLayer(Arc<dyn Requests>);
 
-/// A `tower` service within a [`DrainLayer`].
+/// A `tower` service that is wrapped in a [`DrainLayer`], so that a graceful shutdown waits for its requests.
 #[derive(Clone, Debug)]
 pub struct DrainService<S> {
     inner: S,
     requests: Arc<dyn Requests>,
 }
 
-/// The body of a response of a [`DrainService`]. The drain waits until it is dropped. hyper drops a body once it has buffered the last
-/// part, which may be long before the caller has received it.
+/// The response body of a [`DrainService`]. The drain treats the request as in flight until this body is dropped.
+///
+/// hyper drops a body as soon as it has buffered the last chunk, which may be long before the client has received it.
 #[derive(Debug)]
 pub struct DrainBody<B> {
     inner: Pin<Box<B>>,
@@ -112,7 +123,8 @@ where
     }
 }
 
-/// A body that the drain does not wait for. Outer layers need it for their own responses, as for CORS or a timeout.
+/// Creates a body that the drain does not wait for. Outer layers, such as those for CORS or timeouts, need this to build their own
+/// responses.
 impl<B: Default> Default for DrainBody<B> {
     fn default() -> Self {
         Self { inner: Box::pin(B::default()), _open: None }

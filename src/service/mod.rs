@@ -1,4 +1,7 @@
-//! Runs a whole service around its server: the start, one session after the other, and the shutdown. Requires the feature `tokio`.
+//! Manages the lifecycle of a service with an embedded server. Requires the feature `tokio`.
+//!
+//! [`ServiceHandle::run`] starts the server, opens a session and replaces it when it expires, reports readiness, and shuts down
+//! gracefully. Your request handlers keep a clone of the handle, and use it to reach the current session.
 //!
 //! ```no_run
 //! use quorate::Server;
@@ -51,10 +54,12 @@ pub use self::session::SessionScope;
 pub use self::shutdown::shutdown_signal;
 pub use crate::client::unavailable::Unavailable;
 
-/// A handle to a service, for its request handlers. It outlives sessions, and is cheap to clone.
+/// A handle that runs a service and gives its request handlers access to the current session. It is cheap to clone, and remains valid
+/// when the session is replaced.
 ///
-/// `T` has the objects that belong to one session, such as a [`Router`](crate::recipes::Router) and a
-/// [`Config`](crate::recipes::Config).
+/// `T` is the value that your `set_up` function returns for each session; see [`run`](Self::run). It holds the objects that are tied to
+/// one session, such as a [`Router`](crate::recipes::Router) or a [`Config`](crate::recipes::Config).
+#[doc(alias("lifecycle"))]
 pub struct ServiceHandle<T>(Arc<RwLock<State<T>>>);
 
 struct State<T> {
@@ -99,7 +104,7 @@ struct Running<'a, T>(&'a ServiceHandle<T>);
 struct Published<'a, T>(&'a ServiceHandle<T>);
 
 impl<T> ServiceHandle<T> {
-    /// Creates the handle. The service is unavailable until it [runs](Self::run).
+    /// Creates a handle. Its accessors fail with [`Unavailable`] until you [run](Self::run) the service.
     #[must_use]
     pub fn new() -> Self {
         Self(Arc::new(RwLock::new(State {
@@ -113,43 +118,58 @@ impl<T> ServiceHandle<T> {
         })))
     }
 
-    /// Sets how the service drains at its shutdown, for this handle and its clones.
+    /// Sets how long the service keeps handling requests during a graceful shutdown. The setting applies to this handle and all of its
+    /// clones.
     ///
-    /// After its readiness has ended, it keeps serving for `pause`. Choose the time that your load balancer needs to notice; by
-    /// default there is no pause. Then it waits up to `limit` for the handlers that still run. In the second half of that time, it
-    /// admits no new ones. By default the limit is five seconds, or only the second half if a shard has waited in vain for its requests.
+    /// * `pause` is how long the service keeps handling requests normally after its readiness check starts failing. Make it longer than
+    ///   your load balancer takes to notice the failing check. The default is zero.
+    /// * `limit` is how long the service then waits for running handlers to finish, once it has handed off its shards. The default is
+    ///   five seconds. Halfway through, the service starts rejecting new requests with [`Unavailable`], except while a request that
+    ///   passed through `drain_layer` is still in flight.
     ///
-    /// An HTTP service also needs `drain_layer`, for uploads and for callers that keep their connections.
+    /// An HTTP service should also use `drain_layer`, which extends the drain to uploads and downloads, and makes clients with
+    /// persistent connections reconnect elsewhere.
+    ///
+    /// If you never call this method, and a shard handoff has already timed out waiting for requests, the service skips the first half
+    /// of the default limit.
     #[must_use]
+    #[doc(alias("graceful_shutdown", "drain_timeout", "lame_duck"))]
     pub fn with_drain(self, pause: Duration, limit: Duration) -> Self {
         self.0.write().drain = Drain { pause, limit: Some(limit) };
         self
     }
 
-    /// Returns the objects of the current session. Call this for each request, and keep the result only until it is answered.
-    /// The shutdown waits until all results are dropped.
+    /// Returns the value that `set_up` returned for the current session.
+    ///
+    /// Call this in each request, and drop the result when you have responded, because a graceful shutdown waits until every result is
+    /// dropped.
     ///
     /// # Errors
     ///
-    /// Returns an error if there is no session, or its [lease](Client::valid_until) has run out. A change of the leader is shorter.
+    /// Returns [`Unavailable`] while the service has no usable session. This happens until `set_up` has returned, at the end of a
+    /// shutdown, and when the session's [lease](Client::valid_until) has run out because the quorum is unreachable. With the default
+    /// session timeout, an ordinary leader failover is shorter than the lease and does not cause this error.
     pub fn current(&self) -> Result<Arc<T>, Unavailable> {
         self.session(|session| Arc::clone(&session.objects))
     }
 
-    /// Returns the client of the current session. The shutdown waits until it and its clones are dropped.
+    /// Returns the current session's client.
+    ///
+    /// Call this in each request, and drop the client when you have responded, because a graceful shutdown waits until the client and
+    /// all of its clones are dropped.
     ///
     /// # Errors
     ///
-    /// Returns the same errors as [`current`](Self::current).
+    /// Returns [`Unavailable`] in the same cases as [`current`](Self::current).
     pub fn client(&self) -> Result<Client, Unavailable> {
         self.session(|session| session.client.counted_in(&session.clients))
     }
 
-    /// Returns the server, for its status or a backup.
+    /// Returns the embedded server's [`Node`], for example to read its status or take a backup. This does not need a session.
     ///
     /// # Errors
     ///
-    /// Returns an error unless the server runs.
+    /// Returns [`Unavailable`] if the server has not finished starting, or has stopped.
     pub fn node(&self) -> Result<Node, Unavailable> {
         let state = self.0.read();
         state.node.as_ref().and_then(NodeConnector::upgrade).ok_or(state.unavailable())
@@ -167,20 +187,34 @@ impl<T> ServiceHandle<T> {
 }
 
 impl<T: Send + Sync + 'static> ServiceHandle<T> {
-    /// Starts the server, and runs the service until `shutdown` completes.
+    /// Starts the server, and runs the service until the `shutdown` future completes.
     ///
-    /// `set_up` is called for each session: at the start, and after a session has expired or was closed. It starts the work of the session, and
-    /// returns the objects for the handlers. The server [is ready](Node::is_ready) only while these are [available](Self::current).
+    /// `set_up` is called once for each session: at startup, and again whenever the session has expired or was closed. It starts the
+    /// session's background work, and returns the value that handlers get from [`current`](Self::current). The server reports that it
+    /// [is ready](Node::is_ready) only while that value is available.
     ///
-    /// `shutdown` ends the readiness at once, and the vote begins to move. After the [pause](Self::with_drain), the shards are
-    /// handed over, and the open requests finish. Then the other tasks are aborted, the session is closed, and the server
-    /// [stops](Server::stop). `shutdown` also ends a start that still waits. Without a quorum, all that takes at most nine seconds,
-    /// plus the drain and the [grace](crate::recipes::Shards::grace) of the shards.
+    /// # Graceful shutdown
+    ///
+    /// When `shutdown` completes, the service drains and stops. [`with_drain`](Self::with_drain) sets the `pause` and the `limit`.
+    ///
+    /// 1. The readiness check starts failing immediately. If this replica is a voter and an observer is available, the leader starts
+    ///    promoting the observer in its place.
+    /// 2. The service keeps handling requests for `pause`.
+    /// 3. Shards are handed off to the other replicas. Their routers may briefly still point here, so the service accepts requests for
+    ///    one more second, or for `pause` if that is shorter.
+    /// 4. In-flight requests get up to `limit` to finish.
+    /// 5. Jobs and background tasks are aborted, and the session is closed.
+    /// 6. The server [stops](Server::stop), and this call returns.
+    ///
+    /// Without a quorum, the shutdown takes at most nine seconds, plus the drain and the shards'
+    /// [grace period](crate::recipes::Shards::grace). If the server is still starting when `shutdown` completes, startup is cancelled
+    /// and this call returns `Ok`.
     ///
     /// # Errors
     ///
-    /// Returns an error if the server cannot start or has stopped, or if `set_up` or a task of the session has failed or panicked. The server
-    /// has then stopped too. The error is also logged.
+    /// Returns an error if the server fails to start or stops unexpectedly, or if `set_up` or one of the session's
+    /// [tasks](SessionScope::spawn) fails or panics. A failure after the session has expired only restarts `set_up`. Before it returns
+    /// an error, this call stops the server and logs the error.
     pub async fn run<F: Future<Output = Result<T, BoxError>>>(
         &self,
         mut builder: ServerBuilder,

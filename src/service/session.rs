@@ -25,7 +25,9 @@ const LINGER: Duration = Duration::from_secs(1);
 
 type Task = AbortOnDropHandle<Result<(), BoxError>>;
 
-/// One session of a [service](super::ServiceHandle), as its set-up gets it.
+/// One session of a [service](super::ServiceHandle), which is passed to your `set_up` function.
+///
+/// It provides the session's client, and starts background work that is aborted when the session expires or is closed.
 #[derive(Clone, Debug)]
 pub struct SessionScope {
     client: Client,
@@ -53,29 +55,38 @@ impl SessionScope {
         (scope, Tasks { phases, new, members, others })
     }
 
-    /// Returns the client of this session.
+    /// Returns this session's client.
     #[must_use]
     pub fn client(&self) -> &Client {
         &self.client
     }
 
-    /// Runs `task` until the session ends. If it returns an error or panics while the session lives, the service ends with that
-    /// error. For a job that only one replica runs, use [`lead`](Self::lead).
+    /// Spawns a background task, which is aborted when the session expires or is closed. For a job that only one replica should run,
+    /// use [`lead`](Self::lead).
     ///
-    /// A task that returns `Ok` is not started again while the session lives. A guard can be [lost](crate::recipes::Guard::lost) although
-    /// its session survives, so do not return then: drop the guard, and acquire it again in a loop.
+    /// If `task` returns an error or panics while the session is live, the whole service stops, and `run` returns that error.
+    ///
+    /// A task that returns `Ok` is not restarted within the same session. A guard can be [lost](crate::recipes::Guard::lost) even
+    /// though its session survives, so do not return when that happens. Drop the guard and reacquire it in a loop instead.
     pub fn spawn(&self, task: impl Future<Output = Result<(), BoxError>> + Send + 'static) {
         self.add(task.boxed(), false);
     }
 
-    /// Runs a singleton job: `job` runs on the one replica that has the `leadership`, and is dropped when that is lost.
+    /// Runs a singleton job on whichever replica wins the `leadership` election. The job's future is dropped when this replica loses
+    /// the leadership.
     ///
-    /// A job that returns an error or panics is logged. After a pause, the next replica in line starts it again. The pause begins
-    /// at 0.1 seconds, and doubles up to 30. A job that returns `Ok` is done until the leadership moves. With
-    /// `panic = "abort"`, a panic ends the process instead.
+    /// If the job returns an error or panics, the failure is logged, and after a backoff the next replica in line starts the job. The
+    /// backoff starts at 0.1 seconds and doubles up to 30 seconds. If you build with `panic = "abort"`, a panic terminates the process
+    /// instead.
     ///
-    /// Tasks that the job spawns, and flags that it sets, outlive its term; see [`Leadership::lead`]. Create the `leadership` with
-    /// [`client`](Self::client) itself. With a [timeout](Client::with_timeout), a long outage of the quorum would end the service.
+    /// If the job returns `Ok`, this replica keeps the leadership, and the job does not run again until a new term begins.
+    ///
+    /// Only the job's own future is dropped at the end of its term. Tasks that it has spawned keep running, and flags that it has set
+    /// remain set; see [`Leadership::lead`].
+    ///
+    /// Create `leadership` directly from [`client`](Self::client), and not from a client with a [timeout](Client::with_timeout).
+    /// Otherwise, a long quorum outage makes the election fail with a timeout, which stops the service.
+    #[doc(alias("singleton", "leader_election"))]
     pub fn lead<F: Future<Output = Result<(), BoxError>> + Send + 'static>(
         &self,
         leadership: Leadership,
@@ -84,16 +95,30 @@ impl SessionScope {
         self.add_job(leadership, Arc::new(move |term| job(term).boxed()));
     }
 
-    /// Makes this process a member of `shards` until the session ends, and hands its shards over at the shutdown. `address` and
-    /// `work` are as for [`Shards::serve_in_tasks`]. Returns the router for the handlers.
+    /// Joins `shards` so that this replica is assigned its share of them, and returns a [`Router`] that request handlers can use to
+    /// find the owner of a key.
     ///
-    /// The process gets shards once the set-up has returned. If that takes more than two seconds, it gets them meanwhile, so a
-    /// set-up may wait for its own shards. While another replica is ready, it keeps them only for trials of 4, 8, 16 … seconds.
-    /// Beside replicas that are all unready, the trials are 16 times as long.
+    /// `work` runs in a separate task for each shard that the replica owns, and `address` is where the other replicas route requests
+    /// for those shards; see [`Shards::serve_in_tasks`]. The replica remains a member until the session expires or is closed, and hands
+    /// its shards off during a graceful shutdown.
+    ///
+    /// Call this last in `set_up`. Your handlers are unavailable until `set_up` returns, so the replica is normally not assigned any
+    /// shards before then.
+    ///
+    /// # If `set_up` is slow
+    ///
+    /// Under that rule alone, a `set_up` that waits for one of its own shards would deadlock. If `set_up` is still running two seconds
+    /// after this call, the replica is therefore assigned shards anyway.
+    ///
+    /// Because `set_up` might instead be hung, the replica releases those shards after 4 seconds if another replica is ready to take
+    /// them, and tries again 16 seconds later. On each further attempt it holds the shards twice as long and backs off three times as
+    /// long, until `set_up` returns. While all the other replicas are also still in `set_up`, each attempt lasts 16 times as long. A
+    /// replica that is the only member keeps its shards.
     ///
     /// # Errors
     ///
     /// Returns the same errors as [`Shards::router`].
+    #[doc(alias("sharding", "partitions"))]
     pub async fn serve_shards<F: Future<Output = Result<(), BoxError>> + Send + 'static>(
         &self,
         shards: Shards,

@@ -64,14 +64,17 @@ impl Drain {
     }
 }
 
-/// Returns a future that completes at SIGTERM or Ctrl-C, for [`run`](super::ServiceHandle::run). From this call on, these signals no
-/// longer end the process by themselves. On Windows, closing the console and shutting down count too. In the simulator, the chaos
-/// sends the signal.
+/// Returns a future that completes when the process receives SIGTERM or Ctrl-C. Pass it to [`run`](super::ServiceHandle::run).
+///
+/// The signal handlers are installed by this call, so from then on these signals no longer terminate the process by themselves. On
+/// Windows, the future completes on Ctrl-C, when the console is closed, or when the system shuts down. In the simulator, it completes
+/// when the simulator's fault injection sends the host a SIGTERM.
 ///
 /// # Errors
 ///
-/// Returns an error outside a tokio runtime that has I/O enabled, or if a signal cannot be handled. On a different executor,
-/// call this inside [`with_tokio`](crate::with_tokio).
+/// Returns an error if it is called outside a tokio runtime that has I/O enabled, or if a signal handler cannot be installed. If you
+/// use a different executor, call this inside [`with_tokio`](crate::with_tokio).
+#[doc(alias("sigterm", "ctrl_c", "graceful_shutdown"))]
 pub fn shutdown_signal() -> io::Result<impl Future<Output = ()> + Send + 'static> {
     if let Some(platform) = crate::platform::simulated() {
         return Ok(platform.sigterm());
