@@ -32,7 +32,7 @@ impl Client {
     /// # Ok(())
     /// # }
     /// ```
-    #[doc(alias("reconfig", "membership"))]
+    #[doc(alias("reconfig", "membership", "reconfigure", "member_add", "member_remove", "conf_change"))]
     pub fn change_members(&self, change: MemberChange) -> Call<Ensemble> {
         Call::composed(self, |client| async move {
             let seen = client.last_seen();

@@ -126,6 +126,7 @@ pub use crate::deprecated::client::*;
 /// # }
 /// ```
 #[derive(Clone)]
+#[doc(alias("ZooKeeper", "session"))]
 pub struct Client {
     handle: Arc<Handle>,
     /// The timeout of each call, if it has one.
@@ -453,6 +454,7 @@ impl Client {
     }
 
     /// Replaces a node's data with a copy of `data`.
+    #[doc(alias("set_data", "setData"))]
     pub fn set(&self, path: impl Into<RequestPath>, data: impl AsRef<[u8]>) -> SetData {
         SetData {
             client: self.clone(),
@@ -470,6 +472,7 @@ impl Client {
     }
 
     /// Deletes a node and everything below it, in one transaction.
+    #[doc(alias("delete_all", "deleteall", "delete_recursive"))]
     pub fn delete_tree(&self, path: impl Into<RequestPath>) -> DeleteTree {
         DeleteTree { client: self.clone(), path: path.into(), limit: 100_000 }
     }
@@ -494,17 +497,20 @@ impl Client {
 /// # Reads and watches
 impl Client {
     /// Reads the data and the stat of a node.
+    #[doc(alias("get_data", "getData"))]
     pub fn get(&self, path: impl Into<RequestPath>) -> WatchableRead<NodeData> {
         WatchableRead(ReadCall::new(self, Read::Get { path: path.into() }, reads::data))
     }
 
     /// Reads the stat of a node; `None` if the node does not exist.
+    #[doc(alias("stat"))]
     pub fn exists(&self, path: impl Into<RequestPath>) -> WatchableRead<Option<Stat>> {
         WatchableRead(ReadCall::new(self, Read::Exists { path: path.into() }, reads::stat_if_exists))
     }
 
     /// Reads the names of all children of a node, and its stat. For nodes with many children see
     /// [`child_pages`](Self::child_pages).
+    #[doc(alias("get_children", "getChildren", "list"))]
     pub fn children(&self, path: impl Into<RequestPath>) -> WatchableRead<ChildList> {
         WatchableRead(ReadCall::new(self, Read::Children { path: path.into() }, reads::children))
     }
@@ -515,6 +521,7 @@ impl Client {
     }
 
     /// Reads the ACL and the stat of a node.
+    #[doc(alias("get_acl", "getACL"))]
     pub fn acl(&self, path: impl Into<RequestPath>) -> ReadCall<(Acl, Stat)> {
         ReadCall::new(self, Read::Acl { path: path.into() }, reads::acl)
     }
@@ -526,12 +533,13 @@ impl Client {
 
     /// Registers a persistent watch on the node and its list of children, or with [`recursive`](Watch::recursive) on
     /// everything below it. The node need not exist.
-    #[doc(alias("subscribe"))]
+    #[doc(alias("subscribe", "add_watch", "addWatch"))]
     pub fn watch(&self, path: impl Into<RequestPath>) -> Watch {
         Watch { client: self.clone(), path: path.into(), mode: WatchMode::Persistent, start: WatchStart::Now }
     }
 
     /// Waits until the server has applied everything that was committed before this call. Returns the server's zxid.
+    #[doc(alias("read_index", "read_barrier"))]
     pub fn sync(&self) -> Call<Zxid> {
         Call::new(self.clone(), Operation::Request(Request::Sync), |outcome| {
             let zxid = outcome.zxid;
@@ -545,6 +553,7 @@ impl Client {
     /// Authenticates the client, now and after every reconnect. The only scheme is `digest`, with
     /// credentials of the form `user:password`. A client of a remote server sends them over the network, so use TLS.
     /// Credentials of more than 4 KiB are refused with `BadArguments`.
+    #[doc(alias("addAuthInfo", "authenticate", "login"))]
     pub fn add_auth(&self, scheme: &str, credentials: &str) -> Call<()> {
         if scheme != "digest" {
             return Call::failed(ClientError::UnknownScheme(scheme.to_owned()));

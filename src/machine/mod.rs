@@ -96,7 +96,7 @@ pub const MAX_REPLY_LEN: usize = 4 << 20;
 /// 5. `apply` and `query` are quick, because the server does nothing else meanwhile. For each snapshot, another thread clones the
 ///    state and encodes the clone. All writes wait for `clone`, unless the server keeps [second copies](Machines::with_second_copies).
 /// 6. A change of a clone does not change the original. So the two share no `Mutex` or atomic.
-#[doc(alias("StateMachine", "fsm"))]
+#[doc(alias("StateMachine", "fsm", "state_machine"))]
 pub trait Machine: Clone + Default + Serialize + DeserializeOwned + Send + Sync + 'static {
     /// A request to change the state.
     type Command: Serialize + DeserializeOwned + Send + 'static;

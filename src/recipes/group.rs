@@ -33,6 +33,7 @@ use super::{Guard, Mirror, MirrorChanges, RecipeError};
 /// # }
 /// ```
 #[derive(Clone, Debug)]
+#[doc(alias("group_membership", "presence"))]
 pub struct Group {
     client: Client,
     path: ZnodePath,

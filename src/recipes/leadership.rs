@@ -34,7 +34,7 @@ use super::{Contender, Lock, RecipeError};
 /// # }
 /// ```
 #[derive(Clone, Debug)]
-#[doc(alias("leader_election", "campaign", "singleton"))]
+#[doc(alias("leader_election", "campaign", "singleton", "LeaderSelector", "LeaderLatch"))]
 pub struct Leadership {
     lock: Lock,
 }
@@ -151,6 +151,7 @@ impl Term {
     /// Returns the fencing token, a number that is larger for each later term. Every resource that the leader changes
     /// must refuse tokens smaller than the largest it has seen.
     #[must_use]
+    #[doc(alias("fencing"))]
     pub fn token(&self) -> Zxid {
         self.token
     }

@@ -34,7 +34,7 @@ use super::{Guard, RecipeError};
 /// # }
 /// ```
 #[derive(Clone, Debug)]
-#[doc(alias("mutex"))]
+#[doc(alias("mutex", "distributed_lock", "InterProcessMutex"))]
 pub struct Lock {
     pub(super) client: Client,
     pub(super) path: ZnodePath,

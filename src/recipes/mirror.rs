@@ -44,6 +44,7 @@ use super::mirror_updater::{Scope, Updater};
 /// # }
 /// ```
 #[derive(Clone, Debug)]
+#[doc(alias("cache", "CuratorCache", "TreeCache"))]
 pub struct Mirror {
     client: Client,
     copy: Arc<Mutex<MirrorCopy>>,

@@ -41,6 +41,7 @@ const MAX_SLEEP: Duration = Duration::from_secs(60);
 /// # }
 /// ```
 #[derive(Clone, Debug)]
+#[doc(alias("work_queue", "DistributedQueue"))]
 pub struct Queue {
     client: Client,
     /// The parent of the items' nodes.
@@ -399,6 +400,7 @@ impl Item {
     /// Returns [`Removed`](RecipeError::Removed) if another client has deleted the guard's node. Returns an error if the
     /// session has ended or the servers refuse a request. The item then returns to the queue, unless it was already
     /// deleted: by another consumer, or by this call just before the session ended.
+    #[doc(alias("ack"))]
     pub async fn done(self) -> Result<(), RecipeError> {
         self.done_with(|multi| multi).await
     }

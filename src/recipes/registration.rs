@@ -57,6 +57,7 @@ const RETRY_DELAY: Duration = Duration::from_millis(100);
 /// ```
 #[derive(Debug)]
 #[must_use = "dropping the registration deletes its node"]
+#[doc(alias("PersistentNode"))]
 pub struct Registration {
     updates: mpsc::UnboundedSender<Update>,
     /// Sending on this channel, or dropping it, stops the driver. `remove` sends the sender of a second channel. The

@@ -38,7 +38,7 @@ use super::{Group, GroupMember, Members, RecipeError, Registration, Registration
 /// # }
 /// ```
 #[derive(Clone, Debug)]
-#[doc(alias("discovery"))]
+#[doc(alias("discovery", "service_discovery"))]
 pub struct Registry {
     client: Client,
     path: ZnodePath,

@@ -33,6 +33,7 @@ use super::{Guard, Lock, RecipeError};
 /// # }
 /// ```
 #[derive(Clone, Debug)]
+#[doc(alias("read_write_lock", "InterProcessReadWriteLock"))]
 pub struct RwLock(Lock);
 
 impl RwLock {

@@ -29,6 +29,7 @@ const PERMIT: NameMarkers = &["-lease-"];
 /// # }
 /// ```
 #[derive(Clone, Debug)]
+#[doc(alias("InterProcessSemaphore"))]
 pub struct Semaphore {
     /// Only the client that holds this lock waits for a permit. Releasing a permit therefore wakes only one client.
     turn: Lock,

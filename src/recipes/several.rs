@@ -29,6 +29,7 @@ use super::{Guard, Lock, Loss, RecipeError};
 /// # }
 /// ```
 #[derive(Clone, Debug)]
+#[doc(alias("InterProcessMultiLock"))]
 pub struct MultiLock {
     client: Client,
     locks: Vec<Lock>,

@@ -108,6 +108,7 @@ impl SharedValue {
 /// # }
 /// ```
 #[derive(Clone, Debug)]
+#[doc(alias("DistributedAtomicLong"))]
 pub struct Counter(SharedValue);
 
 impl Counter {

@@ -72,7 +72,7 @@ type Strategy = dyn Fn(&[String], &[Option<usize>]) -> Vec<usize> + Send + Sync;
 /// # }
 /// ```
 #[derive(Clone)]
-#[doc(alias("partitions"))]
+#[doc(alias("partitions", "sharding"))]
 pub struct Shards {
     client: Client,
     path: ZnodePath,

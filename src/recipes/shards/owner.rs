@@ -52,6 +52,7 @@ impl Shard {
 
     /// Returns the [fencing token](Guard::token), which is larger for each later owner of this shard.
     #[must_use]
+    #[doc(alias("fencing"))]
     pub fn token(&self) -> Zxid {
         self.node.stat.czxid
     }
