@@ -283,7 +283,7 @@ impl Shared {
         inner.ended.get_or_insert(error);
         (inner.valid_until, inner.direct) = (Some(Time::ZERO), None);
         let late = inner.window.take_all();
-        // Under the same lock, so that whoever gets the error also sees the final state.
+        // Under the same lock, so that a caller who gets the error also sees the final state.
         Self::change_state(inner, state);
         late
     }
