@@ -24,18 +24,18 @@ const MIN_LEN: usize = 4 * OVERHEAD;
 
 const MAX_URGENT_LEN: usize = 128 << 10;
 
-/// How many incomplete frames are kept for one sender and lane, and for all together.
-const PER_LANE: usize = 2;
-const IN_ALL: usize = 256;
-
-/// How many bytes of incomplete frames are kept.
+/// How many incomplete frames are kept for all senders together, and how many bytes of them.
+const MAX_KEPT_FRAMES: usize = 256;
 const MAX_KEPT_LEN: usize = 128 << 20;
 
 /// A transport that splits long frames, for a network whose messages have a maximum length.
 ///
 /// Each fragment is itself a frame. Fragments may be lost, repeated, reordered or damaged. That can lose their frame, but never
-/// gives a wrong one, and the incomplete frames take at most 128 MiB. Nothing is sent again, so the inner transport should queue
-/// all fragments of a frame of 16 MiB, and seldom lose one.
+/// gives a wrong one. Nothing is sent again, so the inner transport should queue all fragments of a frame of 16 MiB, and seldom
+/// lose one.
+///
+/// A receiver keeps up to 256 incomplete frames, of at most 128 MiB together. Above either limit, it drops the stalest frame of the
+/// sender that holds the most, so a flooding sender cannot push another one below an equal share.
 ///
 /// Short frames pass unchanged, but a server without this wrapper cannot read fragments. So you can add it to a running ensemble,
 /// one server after the other, only while no frame is too long.
@@ -143,18 +143,35 @@ impl Incomplete {
             return (XxHash3_64::oneshot(&whole) == frame.hash).then(|| whole.into());
         }
         self.0.push_back(partial);
-        let is_rival = |other: &Partial| (other.from, other.frame.lane) == (from, frame.lane);
-        if self.0.iter().filter(|other| is_rival(other)).count() > PER_LANE {
-            self.0.remove(self.0.iter().position(is_rival)?);
+        while self.kept_len() > MAX_KEPT_LEN {
+            self.evict(Partial::kept_len);
         }
-        while self.0.len() > IN_ALL || self.kept_len() > MAX_KEPT_LEN {
-            self.0.pop_front();
+        if self.0.len() > MAX_KEPT_FRAMES {
+            self.evict(|_| 1);
         }
         None
     }
 
+    /// Drops the stalest frame of the sender whose frames have the largest total `cost`.
+    fn evict(&mut self, cost: impl Fn(&Partial) -> usize) {
+        let mut totals = BTreeMap::<ServerId, usize>::new();
+        for partial in &self.0 {
+            *totals.entry(partial.from).or_default() += cost(partial);
+        }
+        let largest = totals.values().max();
+        if let Some(stalest) = self.0.iter().position(|partial| totals.get(&partial.from) == largest) {
+            self.0.remove(stalest);
+        }
+    }
+
     fn kept_len(&self) -> usize {
-        self.0.iter().map(|partial| partial.len + partial.pieces.len() * OVERHEAD).sum()
+        self.0.iter().map(Partial::kept_len).sum()
+    }
+}
+
+impl Partial {
+    fn kept_len(&self) -> usize {
+        self.len + self.pieces.len() * OVERHEAD
     }
 }
 
@@ -210,7 +227,47 @@ mod tests {
                 messages.iter().filter_map(|it| incomplete.add(ServerId::new(1), it)).collect();
             arrived.dedup();
             assert_eq!(arrived, Vec::from_iter(is_complete.then_some(frame)));
-            assert!(incomplete.0.len() <= PER_LANE);
+        }
+    }
+
+    #[test]
+    fn many_frames_of_one_sender_arrive_although_their_fragments_interleave() {
+        let (rng, mut incomplete) = (&mut SeededRng::seed_from_u64(1), Incomplete::default());
+        let mut frames: Vec<_> = (0..MAX_KEPT_FRAMES).map(|_| random_frame(rng)).collect();
+        let mut messages: Vec<_> =
+            frames.iter().flat_map(|frame| split(frame, Lane::Bulk, MIN_LEN)).collect();
+        messages.sort_by_cached_key(|_| rng.next_u64());
+        let mut arrived: Vec<_> =
+            messages.iter().filter_map(|it| incomplete.add(ServerId::new(1), it)).collect();
+        frames.sort();
+        arrived.sort();
+        assert!(arrived == frames, "{} of {} frames arrived", arrived.len(), frames.len());
+    }
+
+    #[test]
+    fn flood_of_incomplete_frames_evicts_only_those_of_its_sender() {
+        let [honest, flooder] = [1, 2].map(ServerId::new);
+        // The first flood exceeds the number of frames, and the second their length.
+        for (count, len) in [(2 * MAX_KEPT_FRAMES, 1), (20, 8 << 20)] {
+            let (rng, mut incomplete) = (&mut SeededRng::seed_from_u64(1), Incomplete::default());
+            let frames: Vec<_> = (0..50).map(|_| random_frame(rng)).collect();
+            for frame in &frames {
+                for fragment in split(frame, Lane::Bulk, MIN_LEN).skip(1) {
+                    assert_eq!(incomplete.add(honest, &fragment), None);
+                }
+            }
+            let bytes = Bytes::from(vec![0; len]);
+            for hash in 0..count as u64 {
+                let frame = FrameId { lane: Lane::Bulk, len: len + 1, hash };
+                let fragment = Fragment { mark: MARK, frame, offset: 0, bytes: bytes.clone() };
+                assert_eq!(incomplete.add(flooder, &codec::encode_frame(&fragment).unwrap()), None);
+                assert!(incomplete.0.len() <= MAX_KEPT_FRAMES && incomplete.kept_len() <= MAX_KEPT_LEN);
+            }
+            assert!(incomplete.0.len() < frames.len() + count, "the flood reached no limit");
+            for frame in frames {
+                let first = split(&frame, Lane::Bulk, MIN_LEN).next().unwrap();
+                assert_eq!(incomplete.add(honest, &first), Some(frame));
+            }
         }
     }
 
@@ -227,11 +284,11 @@ mod tests {
     #[test]
     fn incomplete_frames_of_many_senders_take_bounded_memory() {
         let mut incomplete = Incomplete::default();
-        for (senders, len) in [(2 * IN_ALL, MIN_LEN), (20, 8 << 20)] {
+        for (senders, len) in [(2 * MAX_KEPT_FRAMES, MIN_LEN), (20, 8 << 20)] {
             let first = split(&vec![0; len].into(), Lane::Bulk, len).next().unwrap();
             (0..senders as u64)
                 .for_each(|from| assert_eq!(incomplete.add(ServerId::new(from), &first), None));
-            assert!(incomplete.0.len() <= IN_ALL && incomplete.kept_len() <= MAX_KEPT_LEN);
+            assert!(incomplete.0.len() <= MAX_KEPT_FRAMES && incomplete.kept_len() <= MAX_KEPT_LEN);
         }
     }
 }
