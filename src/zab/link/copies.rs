@@ -20,6 +20,9 @@ const SMALL_LEN: usize = 2 << 10;
 /// mark makes the other end ask for the rest.
 const BURST_LEN: usize = 512 << 10;
 
+/// The lowest bandwidth at which messages that are merely overtaken break no link, in bytes per millisecond.
+const OVERTAKEN_BANDWIDTH: usize = 1_000;
+
 /// Copies of the newest messages in flight. They share their payloads with the originals.
 #[derive(Clone, Hash, Debug, Default)]
 pub(super) struct Copies {
@@ -42,6 +45,8 @@ struct Loss {
     repetitions: u32,
     /// The mark behind its last repetition.
     mark: u64,
+    /// The most bytes that one request for it has named as missing.
+    missing_len: usize,
 }
 
 impl Loss {
@@ -49,6 +54,9 @@ impl Loss {
     ///
     /// Quick repetitions may all have met the same full queue. So a last one follows a heartbeat later, and only for one message at
     /// a time. The link breaks after two heartbeats, because a message may only be late, and so may the request for it.
+    ///
+    /// If the transport sends frames concurrently, a small mark overtakes large messages that are not lost. So the last repetition
+    /// also waits for the time that this message needs. The break waits for all missing messages, because they share the bandwidth.
     fn may_repeat(
         &self,
         now: Time,
@@ -58,13 +66,19 @@ impl Loss {
     ) -> Result<bool, Broken> {
         let quick = if size > SMALL_LEN { 1 } else { QUICK_REPETITIONS };
         let age = now.since(self.since);
+        let last_repetition = heartbeat.max(time_to_arrive(size));
+        let limit = heartbeat.max(time_to_arrive(self.missing_len)).saturating_add(heartbeat);
         match self.repetitions.cmp(&quick) {
             Ordering::Less => Ok(true),
-            Ordering::Equal => Ok(is_first_missing && age >= heartbeat),
-            Ordering::Greater if age / 2 >= heartbeat => Err(Broken::Outgoing),
+            Ordering::Equal => Ok(is_first_missing && age >= last_repetition),
+            Ordering::Greater if age >= limit => Err(Broken::Outgoing),
             Ordering::Greater => Ok(false),
         }
     }
+}
+
+const fn time_to_arrive(len: usize) -> Duration {
+    Duration::from_millis((len / OVERTAKEN_BANDWIDTH) as u64)
 }
 
 impl Copies {
@@ -106,13 +120,17 @@ impl Copies {
             return Err(Broken::Outgoing);
         }
         let (first_in_flight, next_mark) = (self.acknowledged + 1, self.last_mark + 1);
+        let sequences = missing.gaps.iter().flat_map(|(first, last)| first_in_flight.max(*first)..=*last);
+        let copies = sequences.clone().map_while(|sequence| self.kept.get(self.index_of(sequence)?));
+        let missing_len = copies.map(|(_, size)| size).sum();
         let mut repeated = Vec::new();
         let mut repeated_bytes = 0;
-        for sequence in missing.gaps.iter().flat_map(|(first, last)| first_in_flight.max(*first)..=*last) {
-            let index =
-                sequence.checked_sub(self.forgotten + 1).and_then(|index| usize::try_from(index).ok());
-            let (body, size) = index.and_then(|index| self.kept.get(index)).ok_or(Broken::Outgoing)?;
-            let loss = self.losses.entry(sequence).or_insert(Loss { since: now, repetitions: 0, mark: 0 });
+        for sequence in sequences {
+            let (body, size) =
+                self.index_of(sequence).and_then(|index| self.kept.get(index)).ok_or(Broken::Outgoing)?;
+            let new = Loss { since: now, repetitions: 0, mark: 0, missing_len };
+            let loss = self.losses.entry(sequence).or_insert(new);
+            loss.missing_len = loss.missing_len.max(missing_len);
             let is_first_missing = missing.gaps.first().is_some_and(|(first, _)| *first == sequence);
             // Without its mark, the last repetition may still be on its way.
             if missing.mark >= loss.mark && loss.may_repeat(now, heartbeat, *size, is_first_missing)? {
@@ -127,6 +145,11 @@ impl Copies {
             }
         }
         Ok(repeated)
+    }
+
+    /// Returns the place that a message has in `kept`, unless its copy was dropped.
+    fn index_of(&self, sequence: u64) -> Option<usize> {
+        usize::try_from(sequence.checked_sub(self.forgotten + 1)?).ok()
     }
 
     /// Applies `change` to every stored time.

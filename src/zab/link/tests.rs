@@ -161,11 +161,26 @@ fn slow_link_repeats_only_what_was_lost_and_only_once() {
 }
 
 #[test]
+fn large_messages_that_small_ones_overtake_break_no_link() {
+    for (count, len) in [(1, 1_000_000), (4, 256_000), (40, 100_000)] {
+        // The messages and their repetitions share 40 Mbit/s.
+        let millis = 3 * count * len / 5_000;
+        let mut pair = Pair::new(|message| match message.body {
+            Body::Forward { .. } => vec![millis as u64],
+            _ => vec![1],
+        });
+        (0..count).for_each(|_| pair.send(len));
+        assert_eq!(pair.run(millis as u64), Ok(()), "{count} messages of {len} bytes");
+        assert_eq!(pair.received.len(), count);
+    }
+}
+
+#[test]
 fn message_that_never_arrives_breaks_the_link_after_its_repetitions() {
-    for (len, transmissions) in [(100, 7), (3_000, 3)] {
+    for (len, transmissions, millis) in [(100, 7, 400), (3_000, 3, 400), (1_000_000, 3, 1_400)] {
         let mut pair = Pair::new(|message| if message.sequence == 2 { vec![] } else { vec![1] });
         pair.send(len);
-        assert_eq!(pair.run(4 * HEARTBEAT_MILLIS), Err(Broken::Outgoing));
+        assert_eq!(pair.run(millis), Err(Broken::Outgoing));
         assert_eq!(pair.transmissions, transmissions);
         assert!(pair.sender.has_lost_a_repetition());
     }
