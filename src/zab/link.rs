@@ -175,10 +175,6 @@ impl LinkEnd {
         body: Body,
         send: impl FnMut(ZabMessage),
     ) -> Result<(), Broken> {
-        // A leader that hands over has dropped its links, so it can repeat nothing.
-        if matches!(body, Body::HandOver { .. }) {
-            return Err(Broken::Incoming);
-        }
         let opens_gap = sequence > self.incoming.last_known() + 1;
         self.incoming.hold(sequence, body)?;
         if opens_gap {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
-use crate::types::{Lane, SeededRng, ServerId};
+use crate::types::{Lane, SeededRng};
 
 use super::repair::Missing;
 use super::*;
@@ -236,7 +236,6 @@ fn flood_of_early_messages_breaks_the_link() {
         (forward(vec![0; 1 << 20]), 15),
         (Body::Forward { payloads: vec![Bytes::new(); 1 << 15] }, 16),
         (Body::ForwardUrgent { payload: vec![0; 1 << 20].into() }, 15),
-        (Body::HandOver { successor: ServerId::new(1) }, 0),
     ] {
         let mut receiver = opened();
         let is_held =

@@ -374,6 +374,24 @@ fn learner_waits_for_a_successor_that_starts_later() {
 }
 
 #[test]
+fn hand_over_that_arrives_before_the_last_proposal_waits_for_it() {
+    let mut net = Net::new(3, 0, 13);
+    net.form(3, &[1, 2]);
+    let zxid = net.propose(3, 1)[0];
+    let now = net.now;
+    let successor = net.zab(3).hand_over(now).unwrap();
+    net.drain(3);
+    for learner in [1, 2] {
+        for message in net.hold_messages(3, learner).into_iter().rev() {
+            net.zab(learner).handle_message(now, sid(3), message);
+            net.drain(learner);
+        }
+        assert_eq!(net.server(learner).ended, [StepDownReason::HandedOver(successor)]);
+        assert_eq!(net.zab(learner).tip(), zxid);
+    }
+}
+
+#[test]
 fn heartbeats_reveal_a_lost_last_message() {
     let mut net = Net::new(3, 0, 14);
     net.form(1, &[2, 3]);
