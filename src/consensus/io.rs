@@ -39,8 +39,12 @@ pub enum ConsensusInput {
     /// the next start. The voters in effect stay members, even if they are missing here.
     SetMembers(BTreeSet<ServerId>),
     /// Asks the leader to change the voters; other servers ignore it. The new voters must be members, and at least one needs a
-    /// weight above 0. The change is safe between any two lists, and takes effect if quorums of both are synced. Ask again if
-    /// [`voters`](super::Consensus::voters) shows that it has not.
+    /// weight above 0. The change is safe between any two lists, and takes effect if quorums of both are synced.
+    ///
+    /// The leader keeps committing until a quorum of the new voters is synced, and only then starts the change. It forgets the request
+    /// if that quorum is not connected after half the [`sync_timeout`](super::ConsensusConfig::sync_timeout), so ask again until
+    /// [`voters`](super::Consensus::voters) shows the change. A later request replaces one that is waiting; to cancel that one,
+    /// request the current voters.
     ChangeVoters(VoterList),
     /// The host is about to stop this server. This is optional. With it, a leader names its successor. Carry out the remaining
     /// outputs.

@@ -11,6 +11,7 @@
 // | `view` | what `founding` and `health` may know about their server |
 // | `persist_queue` | batches the writes to the log |
 // | `acknowledged` | the record by which a leader recognises an older disk image |
+// | `voter_request` | when a `Consensus` starts a requested change of the voters |
 // | `loading`, `running`, `snapshots` | a `Consensus` while it reads its storage, and afterwards |
 
 mod acknowledged;
@@ -30,6 +31,7 @@ mod storage_task;
 #[cfg(test)]
 mod tests;
 mod view;
+mod voter_request;
 
 use std::collections::VecDeque;
 
@@ -78,7 +80,9 @@ pub use storage_task::{StorageDone, StorageTask};
 ///    [`observers`](ConsensusConfig::observers), and with [`may_found`](ConsensusConfig::may_found) off. Servers that know only each
 ///    other would found a second ensemble.
 /// 2. Pass the old and the new servers to every server, in [`SetMembers`](ConsensusInput::SetMembers).
-/// 3. Pass [`ChangeVoters`](ConsensusInput::ChangeVoters) to the leader, until [`voters`](Self::voters) shows the change.
+/// 3. Pass [`ChangeVoters`](ConsensusInput::ChangeVoters) to the leader, until [`voters`](Self::voters) shows the change and
+///    [`leader`](Self::leader) is one of the new voters. A leader that loses its vote first transfers its leadership, and stopping it
+///    before that stalls the writes for a sync timeout.
 /// 4. Pass the remaining servers in `SetMembers`, and stop the others.
 #[derive(Debug)]
 pub struct Consensus {

@@ -1,11 +1,12 @@
 //! A `Consensus` whose storage is read: passes inputs to the protocol, and turns its results into outputs.
 
 use std::collections::{BTreeSet, VecDeque};
+use std::time::Duration;
 
 use bytes::Bytes;
 
 use crate::load::{Load, Window, limits};
-use crate::types::{Lane, Lineage, Now, Recovered, SeededRng, ServerId, Time, Zxid};
+use crate::types::{Lane, Lineage, Now, Recovered, SeededRng, ServerId, Time, VoterList, Zxid};
 use crate::zab::{ForwardError, MAX_PAYLOAD_LEN, ZabOutput};
 
 use super::health::is_about_health;
@@ -13,6 +14,7 @@ use super::io::Content;
 use super::logging::Logger;
 use super::protocol::{Fatal, Notice, Notices, Protocol};
 use super::snapshots::Snapshots;
+use super::voter_request::{Presence, Verdict, VoterRequest};
 use super::{
     ConsensusConfig, ConsensusError, ConsensusInput, ConsensusMessage, ConsensusOutput, ProposalError, Role,
     StorageDone, StorageTask,
@@ -26,12 +28,14 @@ pub(super) struct Running {
     notices: Notices,
     logger: Logger,
     server: ServerId,
+    sync_timeout: Duration,
     now: Now,
     snapshots: Snapshots,
     /// The leader's proposals that are not delivered yet.
     proposed: Window<Zxid>,
     /// Proposals that have reached the leader while it begins its next epoch.
     awaiting_epoch: VecDeque<Bytes>,
+    voter_request: Option<VoterRequest>,
 }
 
 impl Running {
@@ -51,10 +55,12 @@ impl Running {
             notices: Notices::default(),
             logger: Logger::new(config.server),
             server: config.server,
+            sync_timeout: config.sync_timeout,
             now,
             snapshots: Snapshots::new(config.snapshot_every, replayed),
             proposed: Window::default(),
             awaiting_epoch: VecDeque::new(),
+            voter_request: None,
         }
     }
 
@@ -80,12 +86,7 @@ impl Running {
                 protocol.set_removed(!members.contains(&self.server));
                 protocol.set_members(members, &[]);
             }
-            ConsensusInput::ChangeVoters(voters) => {
-                let has_weight = voters.iter().any(|voter| voter.weight > 0);
-                if has_weight && voters.iter().all(|voter| protocol.is_member(voter.server)) {
-                    protocol.change_voters(now, voters);
-                }
-            }
+            ConsensusInput::ChangeVoters(voters) => self.request_voters(voters),
             ConsensusInput::Stop => {
                 protocol.stop(now, &mut self.notices);
                 self.stop_serving(outputs);
@@ -152,7 +153,10 @@ impl Running {
                 outputs.push_back(ConsensusOutput::Store(StorageTask::Write { id, batch }));
             } else if let Some(output) = self.snapshots.poll(now, &mut self.protocol) {
                 outputs.push_back(output);
-            } else if !self.protocol.begin_election(now) && !self.follow_voters(outputs) {
+            } else if !self.protocol.begin_election(now)
+                && !self.follow_voters(outputs)
+                && !self.start_voter_change()
+            {
                 break;
             }
         }
@@ -222,6 +226,51 @@ impl Running {
         Ok(())
     }
 
+    /// Accepts a valid request for new voters, if this server leads and no change is in progress.
+    fn request_voters(&mut self, voters: VoterList) {
+        let has_weight = voters.iter().any(|voter| voter.weight > 0);
+        let zab = self.protocol.zab();
+        let may_change = zab.is_established() && zab.membership().previous.is_none();
+        if may_change && has_weight && self.are_members(&voters) {
+            self.voter_request = Some(VoterRequest::new(voters, self.now.time, self.sync_timeout));
+            self.start_voter_change();
+        }
+    }
+
+    /// Passes the requested voters to ZAB once a quorum of them is synced. Returns whether it did.
+    fn start_voter_change(&mut self) -> bool {
+        let Some(request) = self.voter_request.take_if(|_| self.protocol.zab().is_established()) else {
+            return false;
+        };
+        if !self.are_members(request.voters()) {
+            return false;
+        }
+        match request.verdict(self.now.time, |server| self.presence(server)) {
+            Verdict::Start => {
+                self.protocol.change_voters(self.now.time, request.voters().clone());
+                return true;
+            }
+            Verdict::Wait => self.voter_request = Some(request),
+            Verdict::Forget => {}
+        }
+        false
+    }
+
+    fn are_members(&self, voters: &VoterList) -> bool {
+        voters.iter().all(|voter| self.protocol.is_member(voter.server))
+    }
+
+    fn presence(&self, server: ServerId) -> Presence {
+        if server == self.server {
+            return Presence::Synced;
+        }
+        match self.protocol.zab().learners().find(|learner| learner.server == server) {
+            Some(learner) if learner.synced => Presence::Synced,
+            Some(_) => Presence::Connected,
+            None => Presence::Absent,
+        }
+    }
+
     /// Adapts the role to a change of the voters. Returns whether this server has handed its leadership over.
     fn follow_voters(&mut self, outputs: &mut Outputs) -> bool {
         let (protocol, now) = (&mut self.protocol, self.now.time);
@@ -256,6 +305,7 @@ impl Running {
 
     fn stop_serving(&mut self, outputs: &mut Outputs) {
         (self.proposed, self.awaiting_epoch) = Default::default();
+        self.voter_request = None;
         if self.protocol.end_serving() {
             outputs.push_back(ConsensusOutput::NotServing);
         }

@@ -298,6 +298,68 @@ fn voters_are_replaced_under_load_and_the_old_leader_hands_over() {
     }
 }
 
+/// Returns a lone voter with a purged log, and two observers that have lost their data and are down.
+fn lone_voter() -> Net {
+    let mut net = Net::new(1, 1, 3);
+    for server in [2, 3].map(sid) {
+        net.crash(server);
+        net.host(server).storage = MemoryStorage::with_lost_data();
+    }
+    (0..30).for_each(|_| net.commit(sid(1)));
+    // Until it restarts, the leader has all entries in memory.
+    net.start(sid(1));
+    net.commit(sid(1));
+    net
+}
+
+fn three_voters() -> VoterList {
+    VoterList::equal([1, 2, 3].map(sid))
+}
+
+#[test]
+fn early_change_of_the_voters_neither_stalls_writes_nor_restarts_snapshots() {
+    for repeats in [false, true] {
+        let mut net = lone_voter();
+        let epoch = net.get(sid(1)).zab().unwrap().epoch();
+        net.input(sid(1), ConsensusInput::ChangeVoters(three_voters()));
+        [2, 3].into_iter().for_each(|number| net.start(sid(number)));
+        // The snapshots take longer than the leader would wait for absent voters.
+        let end = net.now + Duration::from_millis(1_500);
+        while net.now < end {
+            for (due, _, event) in &mut net.events {
+                if matches!(event, Event::Task(StorageTask::ReadSnapshot { .. })) {
+                    *due = end;
+                }
+            }
+            if repeats {
+                net.input(sid(1), ConsensusInput::ChangeVoters(three_voters()));
+            }
+            net.step();
+            assert_eq!(net.get(sid(1)).zab().unwrap().epoch(), epoch, "the leader started another epoch");
+        }
+        assert_eq!(net.snapshots_sent, 2);
+        net.run_until("new voters", |net| net.get(sid(1)).voters() == Some(&three_voters()));
+    }
+}
+
+#[test]
+fn early_change_of_the_voters_is_forgotten_if_it_expires_or_is_cancelled() {
+    let old = VoterList::equal([sid(1)]);
+    for is_cancelled in [false, true] {
+        let mut net = lone_voter();
+        net.input(sid(1), ConsensusInput::ChangeVoters(three_voters()));
+        if is_cancelled {
+            net.input(sid(1), ConsensusInput::ChangeVoters(old.clone()));
+        } else {
+            (0..700).for_each(|_| net.step());
+        }
+        [2, 3].into_iter().for_each(|number| net.start(sid(number)));
+        net.commit(sid(2));
+        (0..500).for_each(|_| net.step());
+        assert_eq!(net.get(sid(1)).voters(), Some(&old));
+    }
+}
+
 /// Returns the voters 1 to 3, of which only `heavy` have a weight.
 fn weighted(heavy: &[ServerId]) -> VoterList {
     (1..=3)
