@@ -309,7 +309,7 @@ impl Looking {
         now: Time,
     ) -> Option<JoinableLeader> {
         let withheld = self.history.filter(|_| self.sits_out());
-        let epoch = self.candidate.or(withheld).map(|own| own.epoch);
+        let epoch = self.history.map(|own| own.epoch);
         let would_depose = |leader: &Vote| {
             !leader.is_for_leader() && withheld.is_some_and(|own| own.freshness() > leader.freshness())
         };

@@ -261,6 +261,15 @@ fn leader_that_is_outdated_or_cannot_receive_is_not_joined() {
 }
 
 #[test]
+fn observer_does_not_join_a_deposed_leader() {
+    let mut election = started(8, &majority(5), Some(vote(3, 1, 8)));
+    receive(&mut election, NOW, 5, settled(Leading, 4, vote(2, 5, 5)));
+    assert_eq!(decided(&drain_at(&mut election, NOW + FINALIZE)), None);
+    receive(&mut election, NOW + FINALIZE, 4, settled(Leading, 5, vote(3, 0, 4)));
+    assert_eq!(decided(&drain_at(&mut election, NOW + 2 * FINALIZE)), Some((sid(4), 5)));
+}
+
+#[test]
 fn settled_server_only_answers_looking_servers() {
     let mut election = looking(3);
     let leader = vote(1, 5, 5);
@@ -405,6 +414,7 @@ fn observer_finds_the_leader_and_is_never_counted() {
     assert_eq!(net.agreed(), Some(2));
     assert_eq!(net.state(8), Observing);
     net.crash(8);
+    net.history(8, 0, 0);
     net.boot(8);
     let took = net.run_until(GIVE_UP, |net| net.state(8) == Observing).expect("8 finds the leader");
     assert!(took < FINALIZE);
