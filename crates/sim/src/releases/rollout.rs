@@ -26,6 +26,9 @@ const SENDERS: usize = 3;
 /// How long a server may take to serve in a calm world, and a release to take effect.
 const PATIENCE: Duration = Duration::from_secs(30);
 
+/// The fewest transactions in an epoch of a calm world. They take about a second.
+const SHORTEST_CALM_EPOCH: u32 = 200;
+
 type Condition<'a> = &'a (dyn Fn(&MachineStatus) -> bool + Sync);
 
 #[derive(Clone)]
@@ -67,6 +70,8 @@ impl Swarm {
             case = Case { plan: Plan::default(), final_faults, until: Time::from_millis(2_000), ..case };
             // Under this load, a server with a slow disk never catches up, so the operator would wait for ever.
             case.config.disk_latency = Latency::default();
+            // A restarted server serves only after a comparison of its machines, and each new epoch interrupts that.
+            case.config.limits.last_counter = case.config.limits.last_counter.max(SHORTEST_CALM_EPOCH);
         }
         let (faults_end, work_end) =
             (case.until, if is_calm { Time::from_micros(u64::MAX) } else { case.work_until });
