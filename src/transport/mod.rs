@@ -101,6 +101,7 @@ pub use self::queue::{FrameQueue, QueueLimit};
 /// 5. Queues are bounded. A server that is slow, unreachable or flooding does not delay the frames of the others.
 /// 6. Frames of every length are carried, up to 16 MiB and a header. For a network with small messages, use [`Fragmenting`].
 /// 7. A server is reached again after it has restarted, and after [`set_peers`](Self::set_peers) has added it.
+/// 8. A frame is carried even if it equals an earlier one. A retransmission has the same bytes, so do not deduplicate by content.
 ///
 /// Frames may be lost, duplicated, delayed and reordered. The servers hold early frames, and repeat lost ones. A loss costs a
 /// round trip, or a heartbeat if no other frame follows. A frame that is overtaken within its lane is usually sent again, so a

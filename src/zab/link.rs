@@ -7,7 +7,8 @@
 //!    arrived without it.
 //! 4. After a few repetitions, the link is broken.
 //!
-//! So no timer repeats anything, and a link that is only slow carries each message once.
+//! So only a request causes a repetition, and a link that is slow but keeps the order carries each message once. Time matters only
+//! at the end: the last repetition waits for at least a heartbeat, and so does the break.
 
 mod copies;
 mod incoming;

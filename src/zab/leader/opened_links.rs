@@ -15,7 +15,8 @@ use crate::types::ServerId;
 
 use super::super::message::LinkId;
 
-/// How many processes a leader remembers. Each link of a further one counts as repeated, which costs a round trip.
+/// How many processes a leader remembers. After that many process starts under one leader, each link of a new process is treated as
+/// repeated. It costs an extra round trip and gets no link repair, so one lost or reordered frame resets it.
 const MAX_PROCESSES: usize = 1_024;
 
 /// For each server and incarnation, the number of the newest link that this leader has opened.
