@@ -12,6 +12,7 @@ mod network;
 mod ready;
 #[cfg(feature = "tokio-no-provider")]
 mod remote;
+mod shared_lane;
 mod storage;
 #[cfg(feature = "tokio-no-provider")]
 mod tokio_timers;

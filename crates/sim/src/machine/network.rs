@@ -1,5 +1,6 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
+use std::io;
 use std::sync::Arc;
 use std::task::{Poll, Waker};
 use std::time::Duration;
@@ -9,9 +10,10 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use twox_hash::XxHash3_64;
 
-use quorate::transport::Transport;
+use quorate::transport::{Fragmenting, Transport};
 use quorate::types::{Lane, SeededRng, ServerId, Time};
 
+use super::shared_lane::SharedLane;
 use crate::{Actor, Executor, FrameFault, Impairment, LinkFaults, Trace};
 
 /// The maximum number of frames in a server's inbox. Further frames are dropped.
@@ -46,6 +48,8 @@ impl Network {
             planned_fault: None,
             muted: None,
             recordings: BTreeMap::new(),
+            max_len: None,
+            shared_bytes_per_milli: None,
         };
         Self { executor, trace, state: Arc::new(Mutex::new(state)) }
     }
@@ -58,6 +62,27 @@ impl Network {
         let incarnation = state.incarnations;
         state.inboxes.insert(server, Inbox { incarnation, frames: VecDeque::new(), waker: None });
         SimTransport { network: self.clone(), server, incarnation }
+    }
+
+    /// Like [`transport`](Self::transport), and splits long frames if the network limits their length.
+    pub(crate) fn transport_for_node(&self, server: ServerId) -> io::Result<Arc<dyn Transport>> {
+        let transport = self.transport(server);
+        let max_len = self.state.lock().max_len;
+        Ok(match max_len {
+            Some(max_len) => Arc::new(Fragmenting::new(transport, max_len)?),
+            None => Arc::new(transport),
+        })
+    }
+
+    /// Makes the network carry separate messages instead of streams. Only for quorate's own soak.
+    ///
+    /// With `max_len`, the servers that start from now on use `Fragmenting`. With `shared_bytes_per_milli`, the bulk frames of each
+    /// link are transmitted concurrently, and share that bandwidth.
+    #[doc(hidden)]
+    pub fn carry_messages(&self, max_len: Option<usize>, shared_bytes_per_milli: Option<u64>) {
+        let mut state = self.state.lock();
+        state.max_len = max_len;
+        state.shared_bytes_per_milli = shared_bytes_per_milli;
     }
 
     /// Closes the transport of a server. Frames in flight to it are lost, unless the server restarts before they arrive
@@ -239,9 +264,32 @@ impl Network {
             if link.hold {
                 link.held.push(frame);
                 state.counters.held += 1;
+            } else if lane == Lane::Bulk && state.shared_bytes_per_milli.is_some() {
+                let shared = &mut state.link(from, to).shared;
+                if shared.is_empty() {
+                    self.schedule_transmission(from, to);
+                }
+                shared.push(frame, length);
             } else {
                 self.schedule(state, frame);
             }
+        }
+    }
+
+    fn schedule_transmission(&self, from: ServerId, to: ServerId) {
+        let network = self.clone();
+        self.executor.at(self.executor.now() + Duration::from_millis(1), move || network.transmit(from, to));
+    }
+
+    /// Transmits what the shared lane of a link carries in a millisecond.
+    fn transmit(&self, from: ServerId, to: ServerId) {
+        let mut state = self.state.lock();
+        let budget = state.shared_bytes_per_milli.unwrap_or(u64::MAX);
+        for frame in state.link(from, to).shared.transmit(budget) {
+            self.schedule(&mut state, frame);
+        }
+        if !state.link(from, to).shared.is_empty() {
+            self.schedule_transmission(from, to);
         }
     }
 
@@ -432,6 +480,7 @@ struct Link {
     last_arrival: BTreeMap<Lane, Time>,
     /// For each lane, when it can transmit the next frame.
     free_at: BTreeMap<Lane, Time>,
+    shared: SharedLane<Frame>,
 }
 
 impl Link {
@@ -445,6 +494,7 @@ impl Link {
             generation: 0,
             last_arrival: BTreeMap::new(),
             free_at: BTreeMap::new(),
+            shared: SharedLane::new(),
         }
     }
 
@@ -472,6 +522,10 @@ struct NetworkState {
     muted: Option<(ServerId, u64)>,
     /// The frames that each recorded server has sent, with their times.
     recordings: BTreeMap<ServerId, Vec<(Time, Frame)>>,
+    /// The length above which servers split their frames.
+    max_len: Option<usize>,
+    /// The bandwidth of each link's bulk lane, if its frames share it.
+    shared_bytes_per_milli: Option<u64>,
 }
 
 /// A fault that is planned for one frame.

@@ -96,9 +96,16 @@ impl World {
             led: Mutex::new(false),
             work_time: inner.config.work_time,
         };
+        let transport = match inner.network.transport_for_node(server) {
+            Ok(transport) => transport,
+            Err(error) => {
+                inner.checker().fail(Failure::Misused(error.to_string()));
+                return false;
+            }
+        };
         let started = Node::start_monitored(
             NodeConfig { storage_timeout: STORAGE_TIMEOUT, ..NodeConfig::new(peer) },
-            Arc::new(inner.network.transport(server)),
+            transport,
             Arc::new(storage),
             Arc::new(machine.clock.clone()),
             Arc::new(probe),

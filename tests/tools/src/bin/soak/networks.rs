@@ -1,24 +1,20 @@
 //! Networks on which each frame has its own delay, below a heartbeat. Half of them also lose up to a fifth of all frames.
 
+mod trial;
+
 use std::time::Duration;
 
-use futures::future::try_join_all;
-use quorate::client::ClientOptions;
-use quorate::{SeededRng, ServerId};
-use quorate_sim::{
-    Case, CoveragePoint, Failure, Latency, LinkFaults, Mode, Rate, SimServer, Swarm, SwarmReport, World,
-    WorldConfig,
-};
+use quorate::SeededRng;
+use quorate::peer::Limits;
+use quorate_sim::{Case, Latency, LinkFaults, Mode, Rate, SimServer, Swarm, SwarmReport, World, WorldConfig};
 
+use self::trial::Trial;
 use super::story;
 
 const HEARTBEAT: Duration = Duration::from_millis(100);
 
-/// How many writes a client makes in a row.
-const WRITES: u32 = 20;
-
-/// How long a write may take with an election or with losses.
-const OUTAGE_LIMIT: Duration = Duration::from_secs(30);
+/// The servers take a snapshot after at most this many transactions, and purge their logs up to the previous one.
+const SNAPSHOT_EVERY: u64 = 64;
 
 /// Returns the case, in one of five seeds of the mode `safety` on such a network.
 pub fn add(mut case: Case) -> Case {
@@ -47,6 +43,7 @@ pub fn run(swarm: &Swarm, seed: u64) -> SwarmReport {
     let config = WorldConfig {
         voters,
         observers,
+        limits: Limits { snapshot_every: SNAPSHOT_EVERY, log_window: 4, ..Limits::default() },
         disk_latency: Latency::fixed(Duration::from_micros(500)),
         time_limit: Duration::from_secs(600),
         keep: swarm.keep,
@@ -55,7 +52,13 @@ pub fn run(swarm: &Swarm, seed: u64) -> SwarmReport {
     let world = World::with(seed, config);
     let links = draw(&mut rng, LinkFaults::default());
     world.network().set_all_faults(links);
-    story::run(&world, (voters, observers), check(&world, &mut rng, links))
+    let max_len = draw_max_len(&mut rng, links);
+    // From 40 to 160 Mbit/s.
+    let shared_bytes_per_milli = rng.chance(1, 2).then(|| 5_000 << rng.below(3));
+    world.network().carry_messages(max_len, shared_bytes_per_milli);
+    // A server wraps its transport when it starts.
+    world.servers().iter().for_each(SimServer::bounce);
+    story::run(&world, (voters, observers), Trial::new(&world, rng, links).run())
 }
 
 fn rng_of(seed: u64) -> SeededRng {
@@ -68,66 +71,13 @@ fn draw(rng: &mut SeededRng, others: LinkFaults) -> LinkFaults {
     LinkFaults { latency, drop: Rate::percent(percent), reorder: Rate::ALWAYS, ..others }
 }
 
-/// Demands writes at each server: after the start, in a steady ensemble, and after a restart of the leader.
-async fn check(world: &World, rng: &mut SeededRng, links: LinkFaults) -> Result<(), Failure> {
-    write_everywhere(world, rng, 1, OUTAGE_LIMIT).await?;
-    if links.drop == Rate::NEVER {
-        // Messages of the election may still be on their way.
-        world.sleep(10 * HEARTBEAT).await;
-        let before = interruptions(world);
-        // A write takes four frames in a row, and so does the opening of its session.
-        write_everywhere(world, rng, WRITES, 8 * links.latency.spread + 2 * HEARTBEAT).await?;
-        if interruptions(world) != before {
-            let what = format!("a link was reset or a server stopped serving, with {:?}", links.latency);
-            return Err(Failure::Violated { at: world.now(), invariant: "NobodyIsInterrupted", what });
-        }
-    } else {
-        write_everywhere(world, rng, WRITES, OUTAGE_LIMIT).await?;
+/// Draws the length above which `Fragmenting` splits a frame, if the servers use it.
+fn draw_max_len(rng: &mut SeededRng, links: LinkFaults) -> Option<usize> {
+    match rng.below(8) {
+        // One lost fragment loses its frame, so no large frame would arrive on a lossy network.
+        0 if links.drop == Rate::NEVER => Some(1_200),
+        0 | 1 => Some(16_000),
+        2 => Some(64_000),
+        _ => None,
     }
-    world.leader().await.bounce();
-    write_everywhere(world, rng, 1, OUTAGE_LIMIT).await
-}
-
-fn interruptions(world: &World) -> u64 {
-    let hits = world.counters().coverage.into_iter();
-    hits.filter(|(point, _)| matches!(point, CoveragePoint::LinkReset | CoveragePoint::StopsServing))
-        .map(|(_, count)| count)
-        .sum()
-}
-
-async fn write_everywhere(
-    world: &World,
-    rng: &mut SeededRng,
-    count: u32,
-    limit: Duration,
-) -> Result<(), Failure> {
-    let servers = world.servers();
-    try_join_all(
-        servers.iter().map(SimServer::id).map(|server| write_at(world, rng.fork(), server, count, limit)),
-    )
-    .await?;
-    Ok(())
-}
-
-/// Makes `count` writes with a new client that knows only `server`. Each must succeed within `limit`.
-async fn write_at(
-    world: &World,
-    mut rng: SeededRng,
-    server: ServerId,
-    count: u32,
-    limit: Duration,
-) -> Result<(), Failure> {
-    let mut seed = [0; 32];
-    rng.fill(&mut seed);
-    let options = ClientOptions { session_timeout: OUTAGE_LIMIT, ..ClientOptions::new(seed) };
-    let client = world.process().client_of(&[server], options);
-    for _ in 0..count {
-        let result = world.timeout(limit, client.set("/", vec![0; 1 << rng.below(13)]).into_future()).await;
-        if !matches!(result, Some(Ok(_))) {
-            let what = format!("a write at S{server} within {limit:?}: {result:?}");
-            return Err(Failure::TooSlow { at: world.now(), what });
-        }
-        world.sleep(Duration::from_millis(1 << rng.below(9))).await;
-    }
-    Ok(())
 }
