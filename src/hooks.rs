@@ -204,5 +204,5 @@ pub fn encode_active_sessions(sessions: Vec<SessionId>) -> Result<Bytes, CodecEr
 /// Returns whether a link sends this message to repair itself. Its body and its number then have another meaning.
 #[must_use]
 pub const fn is_repair(message: &crate::zab::ZabMessage) -> bool {
-    message.sequence == crate::zab::REPAIR_SEQUENCE
+    matches!(crate::zab::Purpose::of(message), crate::zab::Purpose::Repair)
 }

@@ -23,16 +23,13 @@ use crate::codec::{self, CodecError, HEADER_LEN};
 use crate::peer::Message;
 use crate::transport::Transport;
 use crate::types::{ClusterId, EnsembleId, Lane, ServerId};
-use crate::zab::{Body, LinkId, ZabMessage};
+use crate::zab::{Body, CLUSTER_TAG_SEQUENCE, LinkId, RESERVED_LINK_NUMBER, ZabMessage};
 
 /// The first byte of an encoded [`Message::Zab`].
 const ZAB: u8 = 2;
 
 /// Announces a number of two bytes. An encoder never writes that for the number of a variant, but a decoder accepts it.
 const PADDED: u8 = 251;
-
-/// The sequence number of a tagged frame.
-const TAGGED: u64 = u64::MAX;
 
 /// How many senders are remembered. The others get both forms.
 const MAX_SENDERS: usize = 4_096;
@@ -71,9 +68,9 @@ impl ClusterGuard {
     }
 
     fn send_tagged(&self, to: ServerId, lane: Lane, frame: &Bytes) -> Result<(), CodecError> {
-        let link = LinkId { incarnation: self.cluster.number(), number: 0 };
+        let link = LinkId { incarnation: self.cluster.number(), number: RESERVED_LINK_NUMBER };
         let body = Body::ReplyUrgent { payload: frame.clone() };
-        let message = Message::Zab(ZabMessage { link, sequence: TAGGED, body });
+        let message = Message::Zab(ZabMessage { link, sequence: CLUSTER_TAG_SEQUENCE, body });
         match codec::encode_frame_parts(&message, [frame].into_iter()) {
             Some(parts) => self.inner.send_parts(to, lane, parts?),
             None => self.inner.send(to, lane, codec::encode_frame(&message)?),
@@ -91,7 +88,11 @@ impl ClusterGuard {
             senders.clear();
         }
         let inside = match codec::decode_frame_shared(frame.clone()) {
-            Ok(Message::Zab(ZabMessage { link, sequence: TAGGED, body: Body::ReplyUrgent { payload } })) => {
+            Ok(Message::Zab(ZabMessage {
+                link,
+                sequence: CLUSTER_TAG_SEQUENCE,
+                body: Body::ReplyUrgent { payload },
+            })) => {
                 if link.incarnation != self.cluster.number() {
                     self.report_foreign(from, ClusterId::new(link.incarnation));
                     return None;

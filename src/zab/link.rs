@@ -22,12 +22,11 @@ use std::time::Duration;
 use crate::types::Time;
 
 use super::message::{Body, LinkId, ZabMessage};
+use super::purpose::{Purpose, UNNUMBERED};
 
 use self::copies::Copies;
 use self::incoming::Incoming;
 use self::repair::Repair;
-
-pub(crate) use self::repair::REPAIR_SEQUENCE;
 
 /// How many messages an end keeps for each direction, and how many bytes of them. The largest entry fits, with a full window
 /// of others behind it.
@@ -122,7 +121,7 @@ impl LinkEnd {
 
     /// Creates a message without a sequence number.
     pub(super) const fn unnumbered(&self, body: Body) -> ZabMessage {
-        ZabMessage { link: self.id, sequence: 0, body }
+        ZabMessage { link: self.id, sequence: UNNUMBERED, body }
     }
 
     /// Sends what reveals a lost message or repetition, unless all have arrived. Call this with each heartbeat.
@@ -147,17 +146,18 @@ impl LinkEnd {
             self.incoming.advance();
             return Ok(Some(body));
         }
-        if sequence == 0 {
-            if let Body::SentCount { sent } = body {
-                self.incoming.record_sent(sent)?;
-                self.ask(send);
+        match Purpose::of_sequence(sequence) {
+            Purpose::Unnumbered => {
+                if let Body::SentCount { sent } = body {
+                    self.incoming.record_sent(sent)?;
+                    self.ask(send);
+                }
+                return Ok(Some(body));
             }
-            return Ok(Some(body));
-        }
-        if sequence == REPAIR_SEQUENCE {
-            self.handle_repair(now, &body, send)?;
-        } else if sequence > self.received() {
-            self.handle_early(sequence, body, send)?;
+            Purpose::Repair => self.handle_repair(now, &body, send)?,
+            _ if sequence > self.received() => self.handle_early(sequence, body, send)?,
+            // A duplicate.
+            _ => {}
         }
         Ok(None)
     }

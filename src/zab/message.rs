@@ -33,7 +33,8 @@ pub struct ZabMessage {
     /// The link that the message belongs to.
     #[doc(hidden)]
     pub link: LinkId,
-    /// The sequence number, counted from 1 in each direction of a link; 0 if the body is marked "Not numbered".
+    /// The sequence number, counted from 1 in each direction of a link; 0 if the body is marked "Not numbered". Link repair,
+    /// the cluster guard and the messages about health give it other meanings, which `src/zab/purpose.rs` lists.
     #[doc(hidden)]
     pub sequence: u64,
     /// The content.

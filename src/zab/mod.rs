@@ -123,7 +123,7 @@
 //
 // The paper's stable variables f.p and f.a are in `stable.rs`, and its history in `history.rs`. Wherever a step needs a quorum,
 // `leader/trust.rs` decides who counts. From phase 2 on, a leader mostly records its inputs, and acts in its `flush`, when
-// the host polls.
+// the host polls. `purpose.rs` lists the side protocols in a `ZabMessage`.
 //
 // | step                                                      | file                    | function              |
 // |-----------------------------------------------------------|-------------------------|-----------------------|
@@ -181,6 +181,7 @@ mod message;
 mod output;
 mod patience;
 mod pending;
+mod purpose;
 mod shift_clock;
 mod stable;
 mod sync;
@@ -199,7 +200,8 @@ use self::learner::{Learner, answer_unknown_link};
 use self::stable::Acknowledged;
 
 pub(crate) use config::Patience;
-pub(crate) use link::{REPAIR_SEQUENCE, transfer_time};
+pub(crate) use link::transfer_time;
+pub(crate) use purpose::{CLUSTER_TAG_SEQUENCE, HEALTH_LINK, Purpose, RESERVED_LINK_NUMBER};
 
 pub use config::{MAX_PAYLOAD_LEN, ZabConfig};
 pub use conflict::{CONFLICT_HELP, Conflict};

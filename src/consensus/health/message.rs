@@ -14,11 +14,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::codec;
 use crate::types::{EnsembleId, Epoch, ServerId, Time, WallTime};
-use crate::zab::{Body, LinkId, ZabMessage};
+use crate::zab::{Body, HEALTH_LINK, Purpose, ZabMessage};
 
 use super::link::{Grade, Probe};
-
-const LINK: LinkId = LinkId { incarnation: 0, number: 0 };
 
 /// The members to which a server has links that are not bad, each with the usual delay of a round trip.
 /// 0.1.5 reports 240 s for a link with a single loss.
@@ -111,7 +109,7 @@ impl HealthMessage {
             Self::Report(report) => (report.measure.map_or(0, Measure::pack), Body::ReplyUrgent { payload }),
             Self::ProbeArrived(_) => (0, Body::ReplyUrgent { payload }),
         };
-        Some(ZabMessage { link: LINK, sequence, body })
+        Some(ZabMessage { link: HEALTH_LINK, sequence, body })
     }
 
     pub(in crate::consensus) fn inside(message: &ZabMessage) -> Option<Self> {
@@ -131,5 +129,5 @@ impl HealthMessage {
 
 /// Returns whether a message is about health, and so not for ZAB.
 pub(crate) fn is_about_health(message: &ZabMessage) -> bool {
-    message.link == LINK
+    Purpose::of(message) == Purpose::Health
 }

@@ -5,6 +5,7 @@ use crate::types::{Epoch, Lineage, ServerId, Zxid};
 use super::super::core::Core;
 use super::super::message::{Body, Join, JoinRefusal, LinkId, ZabMessage};
 use super::super::output::{StepDownReason, ZabEvent};
+use super::super::purpose::UNNUMBERED;
 use super::sync_state::SyncPhase;
 use super::{Leader, LeaderStage};
 
@@ -82,7 +83,11 @@ impl Leader {
         core.event(ZabEvent::Conflict(core.conflict(from, join.history_epoch, None)));
         core.send(
             from,
-            ZabMessage { link, sequence: 0, body: Body::Refused(JoinRefusal::ConflictingHistory(epoch)) },
+            ZabMessage {
+                link,
+                sequence: UNNUMBERED,
+                body: Body::Refused(JoinRefusal::ConflictingHistory(epoch)),
+            },
         );
         true
     }

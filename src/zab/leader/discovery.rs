@@ -8,6 +8,7 @@ use super::super::core::Core;
 use super::super::link::LinkEnd;
 use super::super::message::{AckEpoch, Body, Join, JoinRefusal, LinkId, ZabMessage};
 use super::super::output::StepDownReason;
+use super::super::purpose::UNNUMBERED;
 use super::learner_link::LearnerLink;
 use super::sync_state::SyncPhase;
 use super::trust::{Evidence, Tally, Trust, is_disk_known};
@@ -42,7 +43,7 @@ impl Leader {
         if let Some(refusal) = self.refuse(core, from, &join) {
             self.learners.remove(&from);
             core.misbehaved(from, format!("its request to join was refused: {refusal:?}"));
-            core.send(from, ZabMessage { link: id, sequence: 0, body: Body::Refused(refusal) });
+            core.send(from, ZabMessage { link: id, sequence: UNNUMBERED, body: Body::Refused(refusal) });
             return Ok(());
         }
         if self.refuse_newer(core, from, id, &join) {

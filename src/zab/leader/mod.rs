@@ -25,6 +25,7 @@ use super::core::Core;
 use super::link::Broken;
 use super::message::{Body, JoinRefusal, LinkId, ZabMessage};
 use super::output::{LearnerProgress, ProposeError, StepDownReason, Ticket, ZabEvent, ZabOutput};
+use super::purpose::UNNUMBERED;
 
 use self::heartbeats::Rounds;
 use self::learner_link::LearnerLink;
@@ -438,7 +439,7 @@ impl Leader {
         let of_learner = sequence > 0
             || matches!(body, Body::Pong { .. } | Body::Ping { .. } | Body::ForwardUrgent { .. });
         if of_learner {
-            core.send(from, ZabMessage { link: id, sequence: 0, body: Body::Reset });
+            core.send(from, ZabMessage { link: id, sequence: UNNUMBERED, body: Body::Reset });
         }
     }
 

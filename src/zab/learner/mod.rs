@@ -18,6 +18,7 @@ use super::core::Core;
 use super::link::{Broken, LinkEnd, Undelivered, transfer_time};
 use super::message::{AckEpoch, Body, JoinRefusal, Promise, ZabMessage};
 use super::output::{ForwardError, StepDownReason, Ticket, ZabEvent, ZabOutput};
+use super::purpose::UNNUMBERED;
 
 use self::deadlines::Deadlines;
 use self::requests::Requests;
@@ -434,7 +435,7 @@ pub(super) fn answer_unknown_link(core: &mut Core, from: ServerId, message: &Zab
         _ => return,
     };
     if core.config.members.contains(&from) {
-        core.send(from, ZabMessage { link: message.link, sequence: 0, body });
+        core.send(from, ZabMessage { link: message.link, sequence: UNNUMBERED, body });
     } else {
         core.misbehaved(from, format!("it is not a member, but sent {}", message.body.name()));
     }

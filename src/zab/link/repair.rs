@@ -8,9 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::codec;
 
 use super::super::message::{Body, LinkId, ZabMessage};
-
-/// The sequence number of a [`Repair`]. `u64::MAX` marks the frames of the cluster guard.
-pub(crate) const REPAIR_SEQUENCE: u64 = u64::MAX - 1;
+use super::super::purpose::REPAIR_SEQUENCE;
 
 /// How many gaps a request names. That keeps it within one packet.
 pub(super) const MAX_GAPS: usize = 64;

@@ -6,6 +6,7 @@ use bytes::Bytes;
 
 use crate::types::{Lane, SeededRng};
 
+use super::super::purpose::REPAIR_SEQUENCE;
 use super::repair::Missing;
 use super::*;
 
