@@ -123,7 +123,7 @@
 //
 // The paper's stable variables f.p and f.a are in `stable.rs`, and its history in `history.rs`. Wherever a step needs a quorum,
 // `leader/trust.rs` decides who counts. From phase 2 on, a leader mostly records its inputs, and acts in its `flush`, when
-// the host polls. `purpose.rs` lists the side protocols in a `ZabMessage`.
+// the host polls. `leader/disks.rs` shows why a disk may be replaced, and `purpose.rs` lists the side protocols in a `ZabMessage`.
 //
 // | step                                                      | file                    | function              |
 // |-----------------------------------------------------------|-------------------------|-----------------------|

@@ -153,7 +153,7 @@ impl Stable {
 
     /// Returns whether `server` runs on outdated data, given the disk id and the history epoch that it reports. The data
     /// is outdated if a later epoch has recorded another disk id for `server`. Outdated data may lack entries that the
-    /// server has acknowledged.
+    /// server has acknowledged. `leader/disks.rs` has the whole argument.
     pub(super) fn is_replaced(&self, server: ServerId, disk: DiskId, history_epoch: Epoch) -> bool {
         let known = self.membership.disks.get(&server);
         known.is_some_and(|known| known.disk != disk && known.since > history_epoch)

@@ -9,9 +9,10 @@ use super::super::link::LinkEnd;
 use super::super::message::{AckEpoch, Body, Join, JoinRefusal, LinkId, ZabMessage};
 use super::super::output::StepDownReason;
 use super::super::purpose::UNNUMBERED;
+use super::disks::{Evidence, is_disk_known};
 use super::learner_link::LearnerLink;
 use super::sync_state::SyncPhase;
-use super::trust::{Evidence, Tally, Trust, is_disk_known};
+use super::trust::{Tally, Trust};
 use super::{Leader, LeaderStage};
 
 /// How far the promised epoch of a learner may be ahead of the leader's. Each election raises the epoch only slightly,

@@ -3,6 +3,7 @@
 mod broadcast;
 mod conflict;
 mod discovery;
+mod disks;
 mod forwarding;
 mod heartbeats;
 mod laggards;

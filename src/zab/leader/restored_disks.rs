@@ -1,6 +1,6 @@
 //! Recognises a voter whose disk was restored from an older image.
 //!
-//! The image has the same disk id, and the voter cannot know that it has forgotten anything. But committed entries are
+//! The image has the same [disk id](super::disks), and the voter cannot know that it has forgotten anything. But committed entries are
 //! never removed. So a voter has lost data if it lacks a committed entry that it once acknowledged. With each heartbeat,
 //! the leader records the last committed entry that each voter has acknowledged. It sends this record to its followers,
 //! because one of them may lead next.

@@ -15,7 +15,7 @@
 //! | from | event | to |
 //! |---|---|---|
 //! | | It joins as an observer, and the leader knows of no vote for it. | `Observer` |
-//! | | It joins, and reports a possible loss or [an unknown disk](is_disk_known). | `Recovering` |
+//! | | It joins, and reports a possible loss or [an unknown disk](super::disks). | `Recovering` |
 //! | | It joins with neither, or helps to bootstrap an ensemble from the leader's copy. | `Counts` |
 //! | `Counts` | It lacks an entry that it has acknowledged before. | `Recovering` |
 //! | `Counts`, `Recovering` | It has promised a newer epoch. | `PromisedNewer` |
@@ -33,9 +33,9 @@
 //! * `resolve_conflicts` stops a bidder for good if a quorum has committed entries that it lacks.
 //! * `complete_voter_change` asks who has stored the completion of a change, in an epoch that is already established.
 //! * `is_replaceable` asks whether the other voters could ever be a quorum. If not, and the leader's history is empty, nothing was
-//!   committed, and [another disk](is_disk_known) is harmless.
+//!   committed, and [another disk](super::disks) is harmless.
 
-use crate::types::{DiskRecord, Zxid};
+use crate::types::Zxid;
 
 use super::super::message::{Join, Promise};
 use super::sync_state::SyncState;
@@ -197,35 +197,6 @@ impl Trust {
             Hold::Nothing | Hold::NewLeader { .. } => None,
             Hold::Synchronisation { lost, .. } => Some(lost),
         }
-    }
-}
-
-/// What a leader knows about a server that joins, and about itself.
-pub(super) struct Evidence<'a> {
-    /// The disk id that the membership has for the server.
-    pub(super) recorded: Option<&'a DiskRecord>,
-    pub(super) is_voter: bool,
-    /// Whether the server helps to bootstrap an ensemble from the leader's copy. Then its report of a loss is ignored too.
-    pub(super) is_cofounder: bool,
-    pub(super) is_established: bool,
-    pub(super) is_nothing_committed: bool,
-}
-
-/// Returns whether the ensemble accepts the disk id in `join`.
-pub(super) fn is_disk_known(join: &Join, evidence: &Evidence<'_>) -> bool {
-    if evidence.is_cofounder {
-        return true;
-    }
-    match evidence.recorded {
-        Some(known) if known.disk == join.disk => true,
-        // An earlier leader may have synchronised the new data, and then lost its leadership before it could record the new id.
-        // A bid records it with its epoch. An established leader needs its next epoch for that; see `admit_disks`.
-        Some(known) => {
-            let is_harmless = known.since <= join.history_epoch || evidence.is_nothing_committed;
-            !join.may_have_lost_data && !evidence.is_established && is_harmless
-        }
-        // For a server that does not vote yet, lost data does not matter: no commit has rested on its acknowledgements.
-        None => !join.may_have_lost_data || !evidence.is_voter,
     }
 }
 

@@ -18,14 +18,14 @@
 //! [`Zab::change_voters`]: crate::zab::Zab::change_voters
 
 use crate::quorum::Quorum;
-use crate::types::{DiskRecord, EnsembleId, Epoch, Membership, ServerId, VoterList};
+use crate::types::{EnsembleId, Epoch, Membership, ServerId, VoterList};
 
 use super::super::core::Core;
 use super::super::output::{StepDownReason, Ticket, ZabEvent};
 use super::super::{RoleState, Zab};
+use super::Leader;
 use super::learner_link::LearnerLink;
 use super::trust::Tally;
-use super::{Leader, LeaderStage};
 
 /// The voters that a leader counts. They follow the stored membership, but a completed change only once that is durable.
 #[derive(Clone, Hash, Debug)]
@@ -118,78 +118,12 @@ impl Leader {
         self.voters.quorum.clone_from(core.stable.quorum());
     }
 
-    /// Records the disk ids of the connected voters. A voter with replaced data does not help to establish this epoch;
-    /// it counts towards a quorum only afterwards. By then a quorum of other servers has stored the new id. If the old
-    /// data returns, every quorum therefore includes a server that recognises it as outdated.
-    fn record_disks(&mut self, core: &Core, epoch: Epoch, membership: &mut Membership) {
-        let Membership { voters, previous, disks, .. } = membership;
-        let votes =
-            |server| voters.contains(server) || previous.as_ref().is_some_and(|list| list.contains(server));
-        disks.retain(|server, _| votes(*server));
-        // Record the disk id of a learner in two cases:
-        // 1. The id is already accepted, and the learner has reported its history. Before that report, the learner may
-        //    not have stored the id yet.
-        // 2. The learner has been synced on this link. Replaced data is recorded only then, because until then the old
-        //    data may return, for example if its volume was just not mounted. Such a learner is recorded even if its
-        //    report is late. Otherwise `admit_disks` would start new epochs endlessly.
-        let stored = self.learners.iter_mut().filter(|(_, learner)| {
-            learner.sync.serves() || (learner.sync.has_reported() && learner.trust.is_disk_known())
-        });
-        let learners = stored.map(|(server, learner)| {
-            learner.trust.record_disk();
-            (*server, learner.joined().disk)
-        });
-        for (server, disk) in learners.chain([(core.config.server, core.stable.disk_id())]) {
-            if votes(server) && disks.get(&server).is_none_or(|known| known.disk != disk) {
-                disks.insert(server, DiskRecord { disk, since: epoch });
-            }
-        }
-    }
-
-    /// Records the disk ids of voters that first join while the epoch runs. Without a record, such a voter could be
-    /// emptied, start as a new server, and help to elect a leader that lacks its acknowledged entries. A first record
-    /// only excludes other data, so it needs no new epoch, and no quorum has to store it.
-    pub(super) fn record_first_disks(&mut self, core: &mut Core) {
-        let LeaderStage::Established { epoch } = self.stage else { return };
-        let known = core.stable.membership();
-        let is_first = |(server, learner): &(&ServerId, &LearnerLink)| {
-            learner.counts_in(Tally::HoldsEpoch)
-                && !known.disks.contains_key(server)
-                && known.voters.contains(**server)
-        };
-        let mut first = self.learners.iter().filter(is_first).peekable();
-        if known.previous.is_some() || self.voters.completion.is_some() || first.peek().is_none() {
-            return;
-        }
-        let mut membership = known.clone();
-        let record = |learner: &LearnerLink| DiskRecord { disk: learner.joined().disk, since: epoch };
-        membership.disks.extend(first.map(|(server, learner)| (*server, record(learner))));
-        core.set_membership(membership);
-        self.send_membership(core);
-    }
-
     /// Sends the membership to the learners that were sent an earlier one.
-    fn send_membership(&mut self, core: &mut Core) {
+    pub(super) fn send_membership(&mut self, core: &mut Core) {
         for (server, learner) in &mut self.learners {
             if learner.sync.was_sent_voters() {
                 learner.send_membership(core, *server);
             }
-        }
-    }
-
-    /// Starts the next epoch if a synced voter has new data. A recorded disk id is replaced only when an epoch starts.
-    pub(super) fn admit_disks(&mut self, core: &mut Core) {
-        let waits = |learner: &LearnerLink| {
-            learner.sync.is_up_to_date() && !learner.trust.is_observer() && !learner.trust.is_disk_known()
-        };
-        if self.is_established()
-            && core.stable.membership().previous.is_none()
-            && self
-                .learners
-                .iter()
-                .any(|(server, learner)| waits(learner) && self.voters.quorum.is_voter(*server))
-        {
-            self.start_next_epoch(core, None);
         }
     }
 
