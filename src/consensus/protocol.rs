@@ -249,6 +249,10 @@ impl Protocol {
         if self.health.next_check().is_some_and(|due| due <= now) {
             self.check_health(now, notices);
         }
+        // A prospective leader's deadline moves into the past if it has just dropped a learner, or has become less patient.
+        if self.zab.poll_timeout().is_some_and(|due| due <= now) {
+            self.zab.handle_timeout(now);
+        }
     }
 
     pub(crate) fn poll_timeout(&self) -> Option<Time> {
