@@ -1,0 +1,206 @@
+//! The clients of a `Peer`. After a reconnect, each resumes its session and sends its unanswered writes again.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use quorate::peer::{ClientRequest, CloseReason, Connected, Input, Reply, Request, SessionRequest};
+use quorate::types::{
+    ClientId, ErrorCode, Identity, NumberedRequest, Password, RequestId, SessionId, Time, Write, Zxid,
+};
+
+use crate::invariants::responses::{OpenRequests, Sent};
+use crate::invariants::sessions::Sessions;
+use crate::invariants::tree::Tree;
+use crate::invariants::{Verdict, ensure};
+
+pub const CLIENTS: usize = 3;
+
+/// The session timeout of each client, in milliseconds.
+const TIMEOUTS: [u32; CLIENTS] = [30_000, 3_000, 600];
+
+/// How many unanswered writes a client allows itself. That is far below the limits at which servers reject writes.
+const MAX_OPEN_WRITES: usize = 16;
+
+#[derive(Default)]
+pub struct Clients {
+    clients: [Client; CLIENTS],
+    /// The index of a connection is its `ClientId`.
+    connections: Vec<Connection>,
+    /// The newest zxid in any response.
+    newest_seen: Zxid,
+    pub sessions: Sessions,
+    pub tree: Tree,
+}
+
+#[derive(Default)]
+struct Client {
+    connections: Vec<usize>,
+    /// The only connection whose responses the client still receives.
+    current: Option<usize>,
+    session: Option<(SessionId, Password)>,
+    last_seen: Zxid,
+    open_writes: BTreeMap<RequestId, Write>,
+    /// The requests that it sends once it is attached to a server.
+    waiting: Vec<Request>,
+}
+
+struct Connection {
+    id: ClientId,
+    server: usize,
+    /// The session, from when the server accepts the connection until it closes it.
+    session: Option<SessionId>,
+    /// The inputs that have not reached the server yet.
+    in_flight: VecDeque<Input>,
+    requests: OpenRequests,
+}
+
+impl Clients {
+    pub fn connect(&mut self, client: usize, server: usize) {
+        let index = self.connections.len();
+        let Client { connections, current, session, last_seen, waiting, .. } = &mut self.clients[client];
+        connections.push(index);
+        *current = Some(index);
+        waiting.clear();
+        let request = SessionRequest {
+            resume: *session,
+            timeout_millis: TIMEOUTS[client],
+            last_seen: *last_seen,
+            identities: vec![Identity::new("super", "")],
+            accepts_read_only: false,
+        };
+        let id = ClientId::new(index as u64);
+        let in_flight = [Input::Connect(id, request)].into();
+        let requests = OpenRequests::new(*last_seen);
+        self.connections.push(Connection { id, server, session: None, in_flight, requests });
+    }
+
+    pub fn send(&mut self, client: usize, request: Request, now: Time) {
+        let Client { current: Some(index), open_writes, waiting, .. } = &mut self.clients[client] else {
+            return;
+        };
+        let Some(session) = self.connections[*index].session else { return waiting.push(request) };
+        match request {
+            Request::Write { .. } if open_writes.len() >= MAX_OPEN_WRITES => {}
+            Request::Write { write, .. } => {
+                let id = self.sessions.record_write(session, write.clone());
+                open_writes.insert(id, write);
+                self.connections[*index].send(numbered_write(open_writes, id), self.newest_seen, now);
+            }
+            _ => {
+                if request == Request::CloseSession {
+                    self.sessions.record_close(session);
+                }
+                self.connections[*index].send(request, self.newest_seen, now);
+            }
+        }
+    }
+
+    /// Removes the next input of a connection, and returns it with its server.
+    pub fn take_input(&mut self, client: usize, age: usize) -> Option<(usize, Input)> {
+        let connection = &mut self.connections[*self.clients[client].connections.iter().nth_back(age)?];
+        Some((connection.server, connection.in_flight.pop_front()?))
+    }
+
+    pub fn has_input(&self, client: usize, age: usize) -> bool {
+        let index = self.clients[client].connections.iter().nth_back(age);
+        index.is_some_and(|index| !self.connections[*index].in_flight.is_empty())
+    }
+
+    pub fn is_connected(&self, client: usize) -> bool {
+        self.clients[client].current.is_some()
+    }
+
+    pub fn has_open_writes(&self, client: usize) -> bool {
+        !self.clients[client].open_writes.is_empty()
+    }
+
+    pub fn handle_connected(&mut self, connected: &Connected, now: Time) {
+        let connection = &mut self.connections[connected.client.number() as usize];
+        connection.session = Some(connected.session);
+        let is_current = |client: &Client| client.current == Some(connected.client.number() as usize);
+        let Some(index) = self.clients.iter().position(is_current) else { return };
+        let client = &mut self.clients[index];
+        client.session = Some((connected.session, connected.password));
+        for id in client.open_writes.keys() {
+            connection.send(numbered_write(&client.open_writes, *id), self.newest_seen, now);
+        }
+        for request in std::mem::take(&mut client.waiting) {
+            self.send(index, request, now);
+        }
+    }
+
+    pub fn handle_reply(&mut self, reply: &Reply) -> Verdict {
+        let connection = &mut self.connections[reply.client.number() as usize];
+        let sent = connection.requests.take(reply)?;
+        let session = connection.session.expect("only an open connection receives responses");
+        let client = listener(&mut self.clients, reply.client);
+        match reply.result.as_ref().err().map(|refusal| refusal.code) {
+            Some(ErrorCode::SessionExpired) => return self.sessions.check_ended(session),
+            // Another connection has taken the session over. That may be an abandoned one, whose request arrived late.
+            Some(ErrorCode::SessionMoved) => {
+                if let Some(client) = client {
+                    client.current = None;
+                }
+                return Ok(());
+            }
+            // The client has acknowledged the response on a newer connection.
+            Some(ErrorCode::AnswerForgotten) if client.is_none() => return Ok(()),
+            None if sent.request == Request::Heartbeat => {
+                return self.sessions.record_lease(session, sent.time);
+            }
+            _ => sent.check_response(reply, session, &self.tree)?,
+        }
+        self.newest_seen = self.newest_seen.max(reply.zxid);
+        if let Some(client) = client {
+            client.last_seen = reply.zxid;
+            if let Request::Write { number: Some(number), .. } = sent.request {
+                client.open_writes.remove(&number.id);
+            }
+        }
+        Ok(())
+    }
+
+    pub fn handle_closed(&mut self, connection: ClientId, reason: CloseReason) -> Verdict {
+        ensure!(reason != CloseReason::OtherHistory, NoFalseAlarm, "a client is rejected as {reason:?}");
+        if let Some(client) = listener(&mut self.clients, connection) {
+            client.current = None;
+            if matches!(reason, CloseReason::Expired | CloseReason::ClosedByClient)
+                && let Some((session, _)) = client.session.take()
+            {
+                client.open_writes.clear();
+                self.sessions.check_ended(session)?;
+            }
+        }
+        let connection = &mut self.connections[connection.number() as usize];
+        connection.session = None;
+        connection.in_flight.clear();
+        Ok(())
+    }
+
+    /// Closes all connections to a server that is down.
+    pub fn disconnect_from(&mut self, server: usize) -> Verdict {
+        for index in 0..self.connections.len() {
+            if self.connections[index].server == server {
+                self.handle_closed(self.connections[index].id, CloseReason::NotServing)?;
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Connection {
+    fn send(&mut self, request: Request, newest_seen: Zxid, time: Time) {
+        let tag = self.requests.push(Sent { request: request.clone(), newest_seen, time });
+        self.in_flight.push_back(Input::Request(ClientRequest { client: self.id, tag, request }));
+    }
+}
+
+fn numbered_write(open_writes: &BTreeMap<RequestId, Write>, id: RequestId) -> Request {
+    let acknowledged_below = *open_writes.keys().next().unwrap_or(&id);
+    let number = Some(NumberedRequest { id, acknowledged_below });
+    Request::Write { write: open_writes[&id].clone(), number }
+}
+
+/// Returns the client that receives the responses of a connection, unless it has abandoned that connection.
+fn listener(clients: &mut [Client], connection: ClientId) -> Option<&mut Client> {
+    clients.iter_mut().find(|client| client.current == Some(connection.number() as usize))
+}

@@ -1,0 +1,165 @@
+//! Carries out the outputs of a server, and passes each to the invariants that it concerns.
+
+use quorate::codec;
+use quorate::consensus::{Role, StorageTask};
+use quorate::peer::{Message, Output, PeerEvent};
+use quorate::types::{EntryKind, Epoch, LogOp, Transaction, Txn, Zxid};
+use quorate::zab::Body;
+
+use super::World;
+use crate::event::{Event, Operation};
+use crate::invariants::{Invariant, Verdict, durability, ensure};
+use crate::message::{Kind, zab_body};
+use crate::network::Channel;
+use crate::process::Effect;
+use crate::setup::{Clocks, Subject, server_index};
+
+/// A duplicated Join can open an old link at a new leader. The leader then rejects the link's other messages with these words.
+const REJECTIONS_OF_REPLAYS: [&str; 2] =
+    ["its AckEpoch does not match this epoch", "it answers a heartbeat that was not sent"];
+
+impl World {
+    pub(super) fn carry_out(&mut self, server: usize, effect: Effect) -> Verdict {
+        let state = &mut self.servers[server];
+        match effect {
+            Effect::Role(role) if state.role == Some(role) => return Ok(()),
+            Effect::Applied(zxid, _) if zxid == self.history.last_of(state.delivered) => return Ok(()),
+            // Messages and writes are described when they take effect.
+            Effect::Send(..) | Effect::Store(_) => {}
+            _ => self.narrate(format_args!("    server {server}: {effect:?}")),
+        }
+        match effect {
+            Effect::Send(to, lane, message) => {
+                self.send(Channel { from: server, to: server_index(to), lane }, message)?
+            }
+            Effect::Store(task) => self.issue(server, task)?,
+            Effect::Role(role) => {
+                self.servers[server].role = Some(role);
+                self.events.push((Event::Became(role), server));
+            }
+            Effect::Serving(epoch) => self.begin_serving(server, epoch)?,
+            Effect::NotServing => self.servers[server].serving = None,
+            Effect::Deliver(zxid, payload) => {
+                ensure!(payload == self.history.payload(zxid), Agreement, "the payload of {zxid} differs");
+                self.record_delivery(server, zxid)?;
+            }
+            Effect::Restore(zxid) => self.skip_to(server, zxid)?,
+            Effect::Applied(zxid, digest) => {
+                self.record_applied(server, zxid)?;
+                self.history.record_digest(server, zxid, digest)?;
+            }
+            Effect::Output(output) => self.handle_output(server, output)?,
+        }
+        Ok(())
+    }
+
+    fn send(&mut self, channel: Channel, message: Message) -> Verdict {
+        let durable = &self.disks[channel.from].durable;
+        if let Some(body) = zab_body(&message) {
+            durability::check_message(channel.from, durable, body)?;
+            if let Body::NewLeader { epoch, .. } = body {
+                self.history.record_leader(channel.from, *epoch, &durable.log)?;
+            }
+        }
+        self.events.push((Event::Sent(Kind::of(&message)), channel.from));
+        self.network.send(channel, message);
+        Ok(())
+    }
+
+    fn issue(&mut self, server: usize, task: StorageTask) -> Verdict {
+        let disk = &mut self.disks[server];
+        if let StorageTask::Write { batch, .. } = &task {
+            for op in &batch.ops {
+                self.events.push((Event::Issued(Operation::of(op)), server));
+                match op {
+                    LogOp::Append(entries) => self.history.record_entries(entries)?,
+                    LogOp::Committed(zxid) => durability::check_commit_point(server, &disk.durable, *zxid)?,
+                    _ => {}
+                }
+            }
+        }
+        disk.tasks.push(task);
+        Ok(())
+    }
+
+    fn begin_serving(&mut self, server: usize, epoch: Epoch) -> Verdict {
+        let state = &mut self.servers[server];
+        let log = &self.disks[server].durable.log;
+        state.serving.get_or_insert_with(|| self.proposals.open_stream());
+        self.events.extend(state.role.map(|role| (Event::Serving(role), server)));
+        if state.role == Some(Role::Leading) {
+            self.history.record_leader(server, epoch, log)?;
+            self.history.record_established(epoch)?;
+        }
+        // A `Peer` may hold committed entries back for a client, so only its log shows what ZAB has delivered.
+        let delivered = if self.setup.subject == Subject::Peer { log.len() } else { state.delivered };
+        self.history.check_serving(server, epoch, delivered)
+    }
+
+    /// Records that a `Peer` has applied everything up to `zxid`. It does not report the single entries.
+    fn record_applied(&mut self, server: usize, zxid: Zxid) -> Verdict {
+        if self.history.committed().binary_search(&zxid).is_err() {
+            let log = self.disks[server].durable.log.iter().copied().take_while(|entry| *entry <= zxid);
+            for entry in log.skip(self.servers[server].delivered).collect::<Vec<_>>() {
+                self.record_delivery(server, entry)?;
+            }
+        }
+        self.skip_to(server, zxid)
+    }
+
+    /// Records that a server's state includes the committed history up to `zxid`.
+    fn skip_to(&mut self, server: usize, zxid: Zxid) -> Verdict {
+        let count = self.history.committed().partition_point(|entry| *entry <= zxid);
+        let is_ahead = self.history.last_of(count) == zxid && count >= self.servers[server].delivered;
+        ensure!(is_ahead, Agreement, "server {server} moves to the old or uncommitted state {zxid}");
+        self.servers[server].delivered = count;
+        Ok(())
+    }
+
+    fn record_delivery(&mut self, server: usize, zxid: Zxid) -> Verdict {
+        let position = self.servers[server].delivered;
+        self.servers[server].delivered += 1;
+        if let Some(agreed) = self.history.committed().get(position) {
+            ensure!(zxid == *agreed, Agreement, "server {server} delivers {zxid} instead of {agreed}");
+            return Ok(());
+        }
+        self.events.push((Event::Committed, server));
+        self.history.record_commit(zxid)?;
+        self.durability.record_commit(server, zxid, &self.disks)?;
+        let payload = self.history.payload(zxid);
+        if self.setup.subject == Subject::Consensus {
+            return self.proposals.record_commit(payload);
+        }
+        let (_, transaction): (EntryKind, Transaction) = codec::decode(payload).expect("a `Peer` wrote it");
+        if transaction.txn == Txn::Repeated {
+            self.events.push((Event::RetryRecognised, server));
+        }
+        let now = (self.setup.clocks == Clocks::Shared).then_some(self.clocks[server]);
+        let write = self.clients.sessions.record_commit(&transaction, now)?;
+        self.clients.tree.record_commit(zxid, &transaction, write)
+    }
+
+    fn handle_output(&mut self, server: usize, output: Output) -> Verdict {
+        match output {
+            Output::Connected(connected) => self.clients.handle_connected(&connected, self.clocks[server]),
+            Output::Reply(reply) => self.clients.handle_reply(&reply)?,
+            Output::Closed { client, reason } => self.clients.handle_closed(client, reason)?,
+            Output::Halt(reason) => return Err(Invariant::NoFalseAlarm.violated(reason)),
+            Output::Event(PeerEvent::SessionExpired { .. }) => self.events.push((Event::Expired, server)),
+            Output::Event(event) if is_false_alarm(&event) => {
+                return Err(Invariant::NoFalseAlarm.violated(format!("server {server} reports {event:?}")));
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+}
+
+fn is_false_alarm(event: &PeerEvent) -> bool {
+    match event {
+        PeerEvent::ApplyFailed { .. } | PeerEvent::StatesDiffer { .. } => true,
+        PeerEvent::Conflict(_) | PeerEvent::PeerLostWrites { .. } => true,
+        PeerEvent::PeerMisbehaved { what, .. } => !REJECTIONS_OF_REPLAYS.contains(&what.as_str()),
+        _ => false,
+    }
+}
