@@ -1,5 +1,4 @@
 mod broadcast;
-mod chaos;
 mod conflict;
 mod disk;
 mod hostile;
