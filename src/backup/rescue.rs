@@ -32,7 +32,7 @@ pub struct Rescued {
 /// Then found a new one with `ServerBuilder::found_from`, or with [`restore`](super::restore).
 ///
 /// The replica may be a voter or an observer, and it may still run. So a replica without a lasting disk can be rescued before it is
-/// stopped. Nothing in `dir` is changed, and `file` must be in another directory.
+/// stopped. Nothing in `dir` is changed, so it may be mounted read-only. `file` must be in another directory.
 ///
 /// The backup also has the last writes in the log, which may never have been acknowledged. It lacks those that only other replicas
 /// have stored. The file is written as by [`Backup::save`](super::Backup::save).
@@ -116,10 +116,11 @@ pub(super) fn read(files: &Arc<dyn FileSystem>) -> Result<Survivor, BackupError>
     let to_error = BackupError::io(|| format!("reading {}", files.display("")));
     for _ in 0..ATTEMPTS {
         let before = files.list().map_err(&to_error)?;
+        let readable = files.read_only_view().unwrap_or_else(|| Arc::clone(files));
         // If no file names its owner, the recovery finds the reason, whatever the ids are.
         let (cluster, server) =
-            owner(&**files).map_err(&to_error)?.unwrap_or((ClusterId::new(1), ServerId::new(1)));
-        let view = ScratchFileSystem::new(Arc::clone(files)).map_err(&to_error)?.without_lock();
+            owner(&*readable).map_err(&to_error)?.unwrap_or((ClusterId::new(1), ServerId::new(1)));
+        let view = ScratchFileSystem::new(readable).map_err(&to_error)?.without_lock();
         let survivor = Survivor::read(view, &FileStorageOptions::new(cluster, server, IfEmpty::Refuse));
         if files.list().map_err(&to_error)? == before {
             return survivor;

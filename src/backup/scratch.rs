@@ -10,7 +10,7 @@ use crate::storage::fs::{DirLock, File, FileSystem};
 /// file is real.
 ///
 /// Opening a storage repairs its files, and a repair could remove data. With this view, even the last copy of the data can
-/// be opened safely.
+/// be opened safely, and it may be on a read-only volume.
 pub(super) struct ScratchFileSystem {
     real: Arc<dyn FileSystem>,
     files: Mutex<BTreeMap<String, Entry>>,
@@ -45,6 +45,7 @@ struct Content {
 
 impl ScratchFileSystem {
     pub(super) fn new(real: Arc<dyn FileSystem>) -> io::Result<Self> {
+        let real = real.read_only_view().unwrap_or(real);
         let files = real.list()?.into_iter().map(|name| (name.clone(), Entry::Real(name))).collect();
         Ok(Self { real, files: Mutex::new(files), takes_lock: true })
     }

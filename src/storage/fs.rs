@@ -5,6 +5,7 @@ use std::fs;
 use std::io;
 use std::io::ErrorKind::{InvalidInput, PermissionDenied, ReadOnlyFilesystem, Unsupported};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 /// One directory of files, without subdirectories.
 ///
@@ -44,6 +45,12 @@ pub trait FileSystem: Send + Sync {
 
     /// Returns how many bytes the disk still has room for. By default that is unknown.
     fn free_bytes(&self) -> Option<u64> {
+        None
+    }
+
+    /// Returns the same directory for a caller that only reads, if opening its files then needs fewer permissions.
+    #[doc(hidden)]
+    fn read_only_view(&self) -> Option<Arc<dyn FileSystem>> {
         None
     }
 }
@@ -96,6 +103,8 @@ pub trait DirLock: Send + Sync {}
 #[derive(Debug)]
 pub struct OsFileSystem {
     dir: PathBuf,
+    /// Whether existing files are opened for writing too.
+    is_writable: bool,
 }
 
 impl OsFileSystem {
@@ -120,7 +129,7 @@ impl OsFileSystem {
             |kind| matches!(kind, PermissionDenied | ReadOnlyFilesystem | InvalidInput | Unsupported);
         match dir.parent().map(sync) {
             Some(Err(error)) if !is_foreign(error.kind()) => Err(error),
-            _ => Ok(Self { dir }),
+            _ => Ok(Self { dir, is_writable: true }),
         }
     }
 }
@@ -136,7 +145,7 @@ impl FileSystem for OsFileSystem {
     }
 
     fn open(&self, name: &str) -> io::Result<Box<dyn File>> {
-        let file = fs::OpenOptions::new().read(true).write(true).open(self.dir.join(name))?;
+        let file = fs::OpenOptions::new().read(true).write(self.is_writable).open(self.dir.join(name))?;
         Ok(Box::new(OsFile(file)))
     }
 
@@ -167,12 +176,17 @@ impl FileSystem for OsFileSystem {
     }
 
     fn lock(&self, name: &str) -> io::Result<Box<dyn DirLock>> {
-        let file = fs::OpenOptions::new()
-            .read(true)
-            .write(true)
-            .create(true)
-            .truncate(false)
-            .open(self.dir.join(name))?;
+        let path = self.dir.join(name);
+        let file =
+            match fs::OpenOptions::new().read(true).write(true).create(true).truncate(false).open(&path) {
+                // The lock is still needed, because a server may be using the directory through a writable mount.
+                Err(error)
+                    if !self.is_writable && matches!(error.kind(), ReadOnlyFilesystem | PermissionDenied) =>
+                {
+                    fs::File::open(&path).map_err(|_| error)?
+                }
+                opened => opened?,
+            };
         match file.try_lock() {
             Ok(()) => Ok(Box::new(OsLock(file))),
             Err(fs::TryLockError::WouldBlock) => Err(io::ErrorKind::WouldBlock.into()),
@@ -189,6 +203,10 @@ impl FileSystem for OsFileSystem {
         // Some file systems, such as ramfs, report only zeros.
         let disk = rustix::fs::statvfs(&self.dir).ok().filter(|disk| disk.f_blocks > 0)?;
         Some(disk.f_bavail.saturating_mul(disk.f_frsize))
+    }
+
+    fn read_only_view(&self) -> Option<Arc<dyn FileSystem>> {
+        Some(Arc::new(Self { dir: self.dir.clone(), is_writable: false }))
     }
 }
 

@@ -45,6 +45,17 @@ fn stopped_server_is_rescued_without_its_ids_and_left_unchanged() {
     assert_eq!(restored_nodes(&dir, &servers), [true; 3]);
 }
 
+/// File permissions do not restrict root. So this checks how the files are opened, and `tests/interop/volumes.py` uses a real mount.
+#[test]
+fn view_for_a_rescue_opens_no_file_for_writing_and_respects_the_lock() {
+    let (dir, servers) = (TempDir::new(), Servers::new());
+    let (node, _) = write_nodes(&dir, &servers);
+    let view = dir.files("old").read_only_view().unwrap();
+    assert_eq!(view.lock("lock").err().unwrap().kind(), io::ErrorKind::WouldBlock);
+    block_on(node.stop());
+    view.open("control").unwrap().write_at(0, b"x").unwrap_err();
+}
+
 #[test]
 fn server_that_lost_its_control_file_is_rescued_and_the_damage_is_reported() {
     let (dir, servers) = (TempDir::new(), Servers::new());
