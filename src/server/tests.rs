@@ -253,6 +253,30 @@ async fn start_reports_a_directory_that_it_must_not_use() {
 }
 
 #[tokio::test]
+async fn deleted_or_emptied_record_is_reported_until_it_is_back() {
+    let dir = Dir::new("deleted-record");
+    let server = alone(&dir.0, &free_address()).start().await.unwrap();
+    server.shared_client().await.unwrap().put("/a", "").await.unwrap();
+    let until_reported = async |expected: bool| {
+        let is_deleted = |problem: &_| matches!(problem, crate::peer::EnsembleProblem::FilesDeleted { .. });
+        let polls = async {
+            while server.node().problems().await.unwrap().iter().any(is_deleted) != expected {
+                tokio::time::sleep(Duration::from_millis(20)).await;
+            }
+        };
+        tokio::time::timeout(Duration::from_secs(60), polls).await.unwrap();
+    };
+    let file = dir.0.join("replica");
+    let record = fs::read(&file).unwrap();
+    fs::remove_file(&file).unwrap();
+    until_reported(true).await;
+    fs::write(&file, record).unwrap();
+    until_reported(false).await;
+    fs::write(&file, "").unwrap();
+    until_reported(true).await;
+}
+
+#[tokio::test]
 async fn edited_record_is_refused() {
     let (dir, address) = (Dir::new("record"), free_address());
     alone(&dir.0, &address).start().await.unwrap().stop().await;

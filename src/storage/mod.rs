@@ -25,9 +25,9 @@ pub use catalog::{Catalog, Edits, StoredSnapshot};
 pub use file::{
     FileStorage, FileStorageOptions, IfEmpty, RecoveryPolicy, removed_entries_file_name, skip_transaction,
 };
-pub(crate) use file::{complete_records, has_format_1, owner};
 #[cfg(feature = "tokio-no-provider")]
-pub(crate) use file::{has_data, io_error, lock_directory};
+pub(crate) use file::{REPLICA_FILE, has_data, io_error, lock_directory};
+pub(crate) use file::{complete_records, has_format_1, owner};
 pub use memory::MemoryStorage;
 pub use perform::perform;
 pub(crate) use workers::Workers;

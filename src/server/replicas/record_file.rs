@@ -8,10 +8,10 @@ use serde::{Deserialize, Serialize};
 use super::autopilot::Record;
 use crate::server::{ReplicaError, StartError};
 use crate::storage::fs::{DirLock, FileSystem};
-use crate::storage::{StorageError, has_data, io_error, lock_directory};
+use crate::storage::{REPLICA_FILE, StorageError, has_data, io_error, lock_directory};
 use crate::types::VersionRange;
 
-const NAME: &str = "replica";
+const NAME: &str = REPLICA_FILE;
 const NEW_NAME: &str = "replica.new";
 
 const FORMAT: u16 = 1;

@@ -34,6 +34,8 @@ pub(super) struct Core {
     /// Set when the storage is closed or dropped, to cancel its purges. A purge may take minutes, and cancelling it is
     /// safe: the next purge removes the files that are left.
     closing: AtomicBool,
+    /// Whether the directory had a [replica's file](missing::REPLICA_FILE) at the recovery.
+    is_of_replica: AtomicBool,
     saving: Mutex<Option<SnapshotWriter>>,
     log: Mutex<Option<Log>>,
     /// The snapshots that the last purge kept. Their checksums have already been verified.
@@ -63,6 +65,7 @@ impl Core {
             fs: Arc::new(reserve.clone()),
             reserve,
             closing: AtomicBool::new(false),
+            is_of_replica: AtomicBool::new(false),
             saving: Mutex::new(None),
             log: Mutex::new(None),
             verified: Mutex::new(Vec::new()),
@@ -90,6 +93,9 @@ impl Core {
         self.poison_on_error(format_1::convert(&self.fs, &self.options))?;
         let (opened, recovered) =
             self.poison_on_error(recovery::recover(self.fs.clone(), &self.options, uses_threads))?;
+        // Only a storage with threads looks for missing files.
+        let is_of_replica = uses_threads && missing::has_replica_file(&*self.fs) == Some(true);
+        self.is_of_replica.store(is_of_replica, Ordering::Relaxed);
         *self.index.lock() = Some(opened.index.clone());
         *log = Some(opened);
         self.restore_reserve()?;
@@ -142,6 +148,9 @@ impl Core {
     /// Returns whether a file that the next start needs is gone or replaced.
     pub(super) fn lacks_files(&self) -> bool {
         let Ok(index) = self.index() else { return false };
+        if self.is_of_replica.load(Ordering::Relaxed) && missing::has_replica_file(&*self.fs) == Some(false) {
+            return true;
+        }
         let _no_truncation = self.truncation.read();
         missing::lacks_files(&*self.fs, &index)
     }

@@ -14,6 +14,10 @@ use super::snapshot::{received_name, snapshot_name};
 use crate::storage::fs::{File, FileSystem};
 use crate::types::Zxid;
 
+/// The file with the identity of a replica that uses seed discovery. The storage does not write it, but the replica cannot start
+/// without it.
+pub(crate) const REPLICA_FILE: &str = "replica";
+
 /// Returns whether a needed file is gone or replaced. The log must not be truncated meanwhile.
 pub(super) fn lacks_files(fs: &dyn FileSystem, index: &Mutex<Index>) -> bool {
     // A purge may remove a file during a look. But it updates the index first, so a second look does not miss the same file.
@@ -23,6 +27,15 @@ pub(super) fn lacks_files(fs: &dyn FileSystem, index: &Mutex<Index>) -> bool {
         Err(_) => None,
     };
     look().is_some_and(|missing| look() == Some(missing))
+}
+
+/// Returns whether the replica's file exists and is not empty, or `None` if the disk reports another error.
+pub(super) fn has_replica_file(fs: &dyn FileSystem) -> Option<bool> {
+    match fs.open(REPLICA_FILE).and_then(|file| file.is_empty()) {
+        Ok(is_empty) => Some(!is_empty),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Some(false),
+        Err(_) => None,
+    }
 }
 
 /// Returns the name of a needed file that is gone or replaced.

@@ -62,6 +62,8 @@ use crate::types::{LogEntry, LogOp, Recovered, SnapshotChunk, WriteBatch, Zxid};
 
 pub(crate) use self::core::lock_directory;
 pub(crate) use format_1::has_format_1;
+#[cfg(feature = "tokio-no-provider")]
+pub(crate) use missing::REPLICA_FILE;
 pub use options::{FileStorageOptions, IfEmpty, RecoveryPolicy};
 pub(crate) use owner::owner;
 pub use removed::removed_entries_file_name;
