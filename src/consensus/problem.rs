@@ -288,10 +288,10 @@ pub enum EnsembleProblem {
         /// Where the storage is.
         location: String,
     },
-    /// A certificate of this server has expired. The readiness does not depend on that.
+    /// A certificate of this server has expired, or an intermediate certificate in its chain. The readiness does not depend on that.
     #[error(
         "the certificate for {peers} has expired at {date}. Open connections continue, but new ones can fail. Renew \
-         the certificate"
+         the certificate, or the intermediate certificate in its chain that expired at that time"
     )]
     #[non_exhaustive]
     CertificateExpired {

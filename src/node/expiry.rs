@@ -24,8 +24,8 @@ impl ExpiryAlarm {
         Self { peers, remedy, last_warning: None, problem: None }
     }
 
-    /// Warns once a day while a renewal is due, and lets `node` report a problem while its own certificate is expired. Handshakes
-    /// can still work after the expiry of an authority. `now` is in seconds since 1970.
+    /// Warns once a day while a renewal is due, and lets `node` report a problem while its own certificate or an intermediate one is
+    /// expired. Handshakes still work after the expiry of the trusted CA. `now` is in seconds since 1970.
     pub fn check(&mut self, node: &Node, validity: Validity, now: i64) {
         let peers = self.peers;
         let has_warned = self.last_warning.is_some_and(|(about, at)| about == validity && now < at + DAY);
@@ -33,8 +33,8 @@ impl ExpiryAlarm {
             self.last_warning = Some((validity, now));
             tracing::warn!("a certificate in the chain for {peers} {warning}; {}", self.remedy);
         }
-        let problem = (validity.own_until < now)
-            .then(|| EnsembleProblem::CertificateExpired { peers, date: date(validity.own_until) });
+        let problem = (validity.usable_until < now)
+            .then(|| EnsembleProblem::CertificateExpired { peers, date: date(validity.usable_until) });
         if self.problem.as_deref() != problem.as_ref() {
             self.problem = problem.map(|problem| node.host_state().add_problem(problem));
         }

@@ -19,15 +19,15 @@ pub struct Validity {
     pub from: i64,
     /// The last second.
     pub until: i64,
-    /// In a chain, the last second of its first certificate.
-    pub(crate) own_until: i64,
+    /// In a chain, the last second in which handshakes succeed. They do not check the dates of the trusted CA.
+    pub(crate) usable_until: i64,
 }
 
 impl Validity {
     /// Creates a period that includes both ends.
     #[must_use]
     pub const fn new(from: i64, until: i64) -> Self {
-        Self { from, until, own_until: until }
+        Self { from, until, usable_until: until }
     }
 
     /// Returns the validity of the certificate that expires first, on the way from the first of `chain` to its authority. Of several
@@ -37,17 +37,21 @@ impl Validity {
     #[must_use]
     pub fn of_chain(chain: &[u8], authorities: &[u8]) -> Option<Self> {
         let mut chain = parse_each(chain);
-        let mut current = chain.next()??;
-        let mut others: Vec<_> = chain.chain(parse_each(authorities)).flatten().collect();
-        let own = Self::of(&current);
-        let mut shortest = own;
-        while !current.names_as_issuer(&current) {
+        let own = chain.next()??;
+        let intermediates: Vec<_> = chain.flatten().collect();
+        let authorities: Vec<_> = parse_each(authorities).flatten().collect();
+        let mut others: Vec<_> = intermediates.iter().chain(&authorities).collect();
+        let mut current = &own;
+        let mut shortest = Self::of(current);
+        while !current.names_as_issuer(current) {
             let issuers = others.extract_if(.., |other| current.names_as_issuer(other));
             let Some(issuer) = issuers.max_by_key(|issuer| Self::of(issuer).until) else { break };
-            shortest = std::cmp::min_by_key(shortest, Self::of(&issuer), |validity| validity.until);
+            shortest = std::cmp::min_by_key(shortest, Self::of(issuer), |validity| validity.until);
             current = issuer;
         }
-        Some(Self { own_until: own.until, ..shortest })
+        let usable_until = end_of_best_path(&own, &intermediates, &authorities)
+            .unwrap_or_else(|| end_with_direct_issuer(&own, &intermediates));
+        Some(Self { usable_until, ..shortest })
     }
 
     fn of(certificate: &Certificate) -> Self {
@@ -68,6 +72,40 @@ impl Validity {
         let verb = if self.until < now { "has expired" } else { "expires" };
         (self.until - now < notice).then(|| format!("{verb} at {}", date(self.until)))
     }
+}
+
+/// Returns the last second in which a path of unexpired certificates leads from `own` to one of the `authorities`. Returns `None` if
+/// there is no path at all. Cross-signed certificates allow several paths, and a handshake needs only one.
+fn end_of_best_path(
+    own: &Certificate,
+    intermediates: &[Certificate],
+    authorities: &[Certificate],
+) -> Option<i64> {
+    let mut unused: Vec<_> = intermediates.iter().collect();
+    // The last certificate of each path, and the path's earliest expiry. The path that lasts longest is extended first.
+    let mut paths = vec![(own, Validity::of(own).until)];
+    while let Some((last, until)) = paths.pop() {
+        let trusts_last = |authority: &Certificate| {
+            last.names_as_issuer(authority) || last.key_info() == authority.key_info()
+        };
+        if authorities.iter().any(trusts_last) {
+            return Some(until);
+        }
+        let issuers = unused.extract_if(.., |issuer| last.names_as_issuer(issuer));
+        paths.extend(issuers.map(|issuer| (issuer, until.min(Validity::of(issuer).until))));
+        paths.sort_by_key(|(_, until)| *until);
+    }
+    None
+}
+
+/// Returns when `own` or its issuer expires, unless that issuer is a root. This is for a chain whose CA only the clients know: any
+/// certificate further up may be a cross-signed root that they do not need.
+fn end_with_direct_issuer(own: &Certificate, intermediates: &[Certificate]) -> i64 {
+    let end = |issuer: &Certificate| {
+        if issuer.names_as_issuer(issuer) { i64::MAX } else { Validity::of(issuer).until }
+    };
+    let issuers = intermediates.iter().filter(|issuer| own.names_as_issuer(issuer));
+    Validity::of(own).until.min(issuers.map(end).max().unwrap_or(i64::MAX))
 }
 
 /// Checks that the first certificate of `chain`, which is in PEM, is valid at `now`.
@@ -130,6 +168,45 @@ mod tests {
         assert_eq!(end(other.pem() + &old.pem()), "2020-01-01T00:00:00Z");
         assert_eq!(end(old.pem() + &renewed.pem()), "2030-01-01T00:00:00Z");
         let validity = Validity::of_chain(chain.as_bytes(), old.pem().as_bytes()).unwrap();
-        assert_eq!(date(validity.own_until), "2030-01-01T00:00:00Z");
+        assert_eq!(date(validity.usable_until), "2030-01-01T00:00:00Z");
+    }
+
+    /// Returns a certificate in PEM that expires at the start of `year`. Only its names and dates matter.
+    fn issued(name: &str, issuer: &str, year: i32) -> String {
+        let params = |name: &str| {
+            let mut params = CertificateParams::default();
+            params.distinguished_name.push(DnType::CommonName, name);
+            params.not_after = date_time_ymd(year, 1, 1);
+            params
+        };
+        let issuer = CertifiedIssuer::self_signed(params(issuer), KeyPair::generate().unwrap()).unwrap();
+        params(name).signed_by(&KeyPair::generate().unwrap(), &issuer).unwrap().pem()
+    }
+
+    #[test]
+    fn chain_is_usable_until_a_certificate_that_handshakes_need_expires() {
+        let own: &str = &issued("own", "middle", 2030);
+        let middle: &str = &issued("middle", "root", 2025);
+        let renewed: &str = &issued("middle", "root", 2028);
+        let foreign: &str = &issued("middle", "other root", 2040);
+        let root: &str = &issued("root", "root", 2020);
+        let cross_signed: &str = &issued("root", "old root", 2015);
+        let old_root: &str = &issued("old root", "old root", 2010);
+        for (case, chain, authorities, year) in [
+            ("an intermediate", &[own, middle][..], &[root][..], "2025"),
+            ("the root in the chain", &[own, middle, root], &[root], "2025"),
+            ("a trusted intermediate", &[own, middle], &[middle], "2030"),
+            ("a trusted leaf", &[own, middle], &[own], "2030"),
+            ("a renewed intermediate", &[own, renewed, middle], &[root], "2028"),
+            ("an intermediate of an untrusted root", &[own, foreign, middle], &[root], "2025"),
+            ("an unused cross-signature", &[own, middle, cross_signed], &[root, old_root], "2025"),
+            ("a needed cross-signature", &[own, middle, cross_signed], &[old_root], "2015"),
+            ("an unknown CA", &[own, middle, cross_signed], &[], "2025"),
+            ("an unknown CA in the chain", &[middle, root], &[], "2025"),
+        ] {
+            let validity =
+                Validity::of_chain(chain.concat().as_bytes(), authorities.concat().as_bytes()).unwrap();
+            assert_eq!(&date(validity.usable_until)[..4], year, "{case}");
+        }
     }
 }
