@@ -29,6 +29,9 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 /// peer might never receive the refusal.
 const DRAIN_LEN: u64 = 4096;
 
+/// How many failed TLS handshakes are remembered, so that their repetitions are not logged.
+const MAX_TLS_FAILURES: usize = 256;
+
 /// Where connections come from, and who takes them.
 pub(super) struct Listener {
     pub(super) endpoint: Arc<Endpoint>,
@@ -51,6 +54,8 @@ pub(super) struct Acceptor {
     order: VecDeque<AbortHandle>,
     /// The last logged reason for refusing a server. A refused server keeps trying, so the same reason is not logged again.
     last_problem: Option<String>,
+    /// The host and the reason of each logged TLS failure, the oldest first. Several servers can fail for different reasons in turn.
+    tls_failures: VecDeque<(String, String)>,
 }
 
 /// A connection after a successful handshake.
@@ -71,7 +76,13 @@ struct RejectedConnection {
 
 impl Acceptor {
     pub(super) fn new(listener: Arc<Listener>) -> Self {
-        Self { listener, handshakes: JoinSet::new(), order: VecDeque::new(), last_problem: None }
+        Self {
+            listener,
+            handshakes: JoinSet::new(),
+            order: VecDeque::new(),
+            last_problem: None,
+            tls_failures: VecDeque::new(),
+        }
     }
 
     /// Runs until the listener is closed or the future is dropped.
@@ -124,6 +135,9 @@ impl Acceptor {
     }
 
     fn log_rejected(&mut self, RejectedConnection { address, error, problem }: RejectedConnection) {
+        if problem.is_none() && self.is_repeated_tls_failure(&address, &error) {
+            return;
+        }
         let server = self.listener.links().map(|shared| tracing::field::display(shared.server));
         match &problem {
             // A probe has found the server that it looked for.
@@ -136,6 +150,21 @@ impl Acceptor {
             None => tracing::warn!(server, %address, %error, "refused a connection"),
         }
         self.last_problem = problem.or(self.last_problem.take());
+    }
+
+    /// Returns whether a TLS handshake with this host has failed for the same reason before. Remembers the failure otherwise.
+    fn is_repeated_tls_failure(&mut self, address: &str, error: &LinkError) -> bool {
+        let LinkError::Tls(reason) = error else { return false };
+        let host = address.rsplit_once(':').map_or(address, |(host, _port)| host);
+        let failure = (host.to_owned(), reason.clone());
+        if self.tls_failures.contains(&failure) {
+            return true;
+        }
+        if self.tls_failures.len() == MAX_TLS_FAILURES {
+            self.tls_failures.pop_front();
+        }
+        self.tls_failures.push_back(failure);
+        false
     }
 }
 

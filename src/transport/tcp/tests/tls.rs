@@ -5,6 +5,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
 use super::*;
+use crate::transport::captured_log::CapturedLog;
 use crate::transport::links::frames::FrameReader;
 use crate::transport::links::hello::Hello;
 
@@ -73,6 +74,21 @@ async fn certificate_of_another_authority_is_refused() {
     wait_for_links(&two, ONE, refused).await;
     one.send(TWO, Lane::Urgent, frame(1));
     assert!(one.links().iter().all(|link| !link.connected));
+}
+
+#[tokio::test]
+async fn each_reason_for_failed_handshakes_is_logged_once() {
+    let (authority, log) = (Authority::new(), CapturedLog::start());
+    let one = start(&Ports::of([ONE]), ONE, authority.server(ONE));
+    let distrusting = Authority::new().server(TWO);
+    let untrusted = TlsConfig { authorities: authority.0.pem().into(), ..distrusting.clone() };
+    for tls in [&distrusting, &untrusted].repeat(3) {
+        let refused = one.refused();
+        let stream = TcpStream::connect(one.local_addr()).await.unwrap();
+        let _open = Tls::unchecked(tls, CLUSTER).connect(Box::new(stream), ONE).await;
+        wait_until(|| one.refused() > refused).await;
+    }
+    assert_eq!(log.warnings("refused a connection"), 2);
 }
 
 /// Connects with the given certificate and returns the status byte of the server's handshake answer. Uses a raw TLS connection,
