@@ -20,10 +20,10 @@ pub enum ErrorCode {
     /// The operation is not implemented.
     #[error("the operation is not implemented")]
     Unimplemented = -6,
-    /// The data or the request is too large, or an argument is wrong: an invalid path, mode or time to live, or a reserved node.
+    /// An argument is wrong: an invalid path, mode or time to live, or a reserved node. Or the data or the request is too large.
     #[error(
-        "the data is too large (`data_len`, 1 MiB by default), or an argument is wrong: an invalid path, mode, time to live or \
-         limit, or a reserved node"
+        "an argument is wrong: an invalid path, mode, time to live or limit, or a reserved node; or the data is too large \
+         (`data_len`, 1 MiB by default)"
     )]
     BadArguments = -8,
     /// A server that should become a voter is not synced, or too few of the other new voters are synced.

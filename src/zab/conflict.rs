@@ -6,8 +6,8 @@ use crate::types::{Epoch, ServerId, Zxid};
 pub const CONFLICT_HELP: &str = "Each history contains acknowledged writes that the other lacks. Nothing was removed; an operator \
                                  has to choose. To keep the history of the other servers, move this server's data away (do not delete \
                                  it: it may be the only copy) and start this server without data. To keep this server's history, stop \
-                                 the other servers, move their data away, remove the file `conflict` from this server's data, and \
-                                 start this server first";
+                                 the other servers, move their data away, remove the file `conflict` from this server's data if it \
+                                 exists, and start this server first";
 
 /// A contradiction between two histories: this server has committed entries that another server lacks, or has seen an
 /// epoch unknown to that server's quorum.

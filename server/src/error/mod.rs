@@ -49,7 +49,7 @@ pub enum RunError {
     #[error("the configuration is invalid: {0}")]
     Config(#[from] ConfigError),
     /// The directory cannot be written. The server did not start.
-    #[error("{dir} cannot be used for data: {source}; give the server's user permission to write there")]
+    #[error("{dir} cannot be used for data: {source}; {}", directory_advice(.source))]
     DataDirectory {
         /// The directory.
         dir: PathBuf,
@@ -258,6 +258,38 @@ impl RunError {
                 ExitCode::from(3)
             }
             _ => ExitCode::FAILURE,
+        }
+    }
+}
+
+/// Returns the remedy for an error in a data directory.
+fn directory_advice(error: &io::Error) -> &'static str {
+    match error.kind() {
+        io::ErrorKind::CrossesDevices | io::ErrorKind::ResourceBusy => {
+            "a mount point, or a directory in a container image, cannot be renamed; mount the volume at its parent directory, or \
+             move its files to a different directory yourself"
+        }
+        io::ErrorKind::ReadOnlyFilesystem => "mount its volume writable",
+        io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => "free up space on its disk",
+        _ => "give the server's user permission to write there",
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn advice_for_a_data_directory_fits_the_cause() {
+        for (kind, advice) in [
+            (io::ErrorKind::CrossesDevices, "cannot be renamed"),
+            (io::ErrorKind::ResourceBusy, "cannot be renamed"),
+            (io::ErrorKind::ReadOnlyFilesystem, "writable"),
+            (io::ErrorKind::StorageFull, "free up space"),
+            (io::ErrorKind::PermissionDenied, "permission to write"),
+        ] {
+            let text = RunError::DataDirectory { dir: "data".into(), source: kind.into() }.to_string();
+            assert!(text.contains(advice), "{text}");
         }
     }
 }
