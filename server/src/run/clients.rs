@@ -1,5 +1,5 @@
 use std::io;
-use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::net::Ipv4Addr;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -15,6 +15,7 @@ use tokio::task::JoinSet;
 use super::certificates::Certificates;
 use super::host::Host;
 use super::limits;
+use super::sockets::{bind_at, bind_dual_stack};
 use crate::config::{ClientAddress, Clients, Listen};
 use crate::error::RunError;
 use crate::security::login::{self, Logins};
@@ -173,7 +174,7 @@ async fn bind_port(what: &'static str, listen: Option<&Listen>) -> Result<Option
 /// Binds the port at the configured host. Without a host, or with a wildcard, binds all addresses, for both IPv4 and IPv6 if the machine has both.
 async fn bind(listen: &Listen) -> io::Result<TcpSocket> {
     let Some(host) = listen.host.as_ref().filter(|host| *host != "0.0.0.0") else {
-        return match bind_at((Ipv6Addr::UNSPECIFIED, listen.port).into()) {
+        return match bind_dual_stack(listen.port) {
             Err(error) if error.kind() != io::ErrorKind::AddrInUse => {
                 bind_at((Ipv4Addr::UNSPECIFIED, listen.port).into())
             }
@@ -188,14 +189,6 @@ async fn bind(listen: &Listen) -> io::Result<TcpSocket> {
         }
     }
     Err(last_error)
-}
-
-fn bind_at(address: SocketAddr) -> io::Result<TcpSocket> {
-    let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
-    // Lets a restarted server bind the port while its old connections are still in `TIME_WAIT`.
-    socket.set_reuseaddr(true)?;
-    socket.bind(address)?;
-    Ok(socket)
 }
 
 #[cfg(test)]

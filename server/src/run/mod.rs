@@ -13,6 +13,7 @@ pub(crate) mod logging;
 mod peers;
 mod server;
 pub(crate) mod signals;
+mod sockets;
 mod supervisor;
 
 use std::path::Path;

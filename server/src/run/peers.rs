@@ -4,12 +4,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate::node::NodeConfig;
-use quorate::transport::tcp::{Security, TcpConfig, TcpTransport};
+use quorate::transport::tcp::{Security, TcpConfig, TcpTransport, TransportError};
 use quorate::transport::{Hub, Transport};
 use tokio::runtime::Handle;
 use tokio::time::sleep;
 
 use super::certificates::Certificates;
+use super::sockets::bind_dual_stack;
 use crate::config::{HostPort, PeerPlan, PlannedSecurity, Stores};
 use crate::error::RunError;
 use crate::security::stores::Pem;
@@ -17,6 +18,9 @@ use crate::security::stores::Pem;
 /// The pause between two lookups of the server's own name, and how many of them pass between two warnings.
 const LOOKUP_INTERVAL: Duration = Duration::from_secs(1);
 const LOOKUPS_PER_WARNING: u64 = 30;
+
+/// How many connections of other servers may wait to be accepted.
+const BACKLOG: u32 = 1024;
 
 /// Opens the transport to the other servers, and adds its certificates to `certificates`. A standalone server gets an in-memory transport
 /// without peers.
@@ -29,11 +33,14 @@ pub(super) async fn open(
     let (cluster, server) = (node.peer.cluster, node.peer.server);
     let Some(plan) = plan else { return Ok(Arc::new(Hub::new(cluster).join(server))) };
     let listen = own_address(&plan.listen).await;
+    let is_dual_stack = listen.is_ipv6() && plan.listen.host == "0.0.0.0";
     let _guard = thread.enter();
     let bind = |security| {
         let mut config = TcpConfig::new(cluster, server, listen, plan.addresses.clone(), security);
         config.limits.idle_timeout = config.limits.idle_timeout.max(node.peer.timing.sync_timeout());
-        Ok::<_, RunError>(Arc::new(TcpTransport::bind(config)?))
+        let transport =
+            if is_dual_stack { listen_on_both_stacks(config) } else { TcpTransport::bind(config) };
+        Ok::<_, RunError>(Arc::new(transport?))
     };
     let Some(stores) = stores else { return Ok(bind(security(plan, None)?)?) };
     let transport = certificates.add("the other servers", stores, |pem| {
@@ -46,6 +53,15 @@ pub(super) async fn open(
         Ok((transport, replace))
     });
     Ok(transport?)
+}
+
+/// Opens the transport at every IPv4 and IPv6 address.
+fn listen_on_both_stacks(config: TcpConfig) -> Result<TcpTransport, TransportError> {
+    config.validate()?;
+    let address = config.listen;
+    let listen = || bind_dual_stack(address.port())?.listen(BACKLOG)?.into_std();
+    let listener = listen().map_err(|source| TransportError::Listen { address, source })?;
+    TcpTransport::from_listener(listener, config)
 }
 
 /// Reads the TLS files, if there are any.
