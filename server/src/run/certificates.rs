@@ -14,6 +14,7 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
+use super::trust_check::{TrustCheck, Verdict};
 use crate::config::{ClientTlsSettings, Stores};
 use crate::error::RunError;
 use crate::input::{self, MAX_STORE_LEN};
@@ -37,9 +38,13 @@ struct Port {
     stores: Stores,
     /// Uses certificates for new connections. On error, the old ones stay in use.
     replace: Box<dyn Fn(Pem) -> Result<(), RunError> + Send>,
+    /// Only the port for other servers has one.
+    trust_check: Option<TrustCheck>,
     /// A hash of the files when they were last read.
     hash: u64,
-    validity: Validity,
+    /// Why these files are not in use, as it was logged.
+    failure: Option<String>,
+    in_use: Pem,
     alarm: ExpiryAlarm,
 }
 
@@ -49,17 +54,19 @@ impl Certificates {
         &mut self,
         peers: &'static str,
         stores: &Stores,
+        trust_check: Option<TrustCheck>,
         open: impl FnOnce(Pem) -> Result<(T, Replace), RunError>,
     ) -> Result<T, RunError> {
         let (hash, pem) = (hash(stores), Pem::read(stores)?);
-        let validity = pem.validity;
-        let (opened, replace) = open(pem)?;
+        let (opened, replace) = open(pem.clone())?;
         self.ports.push(Port {
             peers,
             stores: stores.clone(),
             replace: Box::new(replace),
+            trust_check,
             hash,
-            validity,
+            failure: None,
+            in_use: pem,
             alarm: ExpiryAlarm::new(peers, format!("renew {}", stores.own.file.display())),
         });
         Ok(opened)
@@ -70,7 +77,7 @@ impl Certificates {
         peers: &'static str,
         settings: &ClientTlsSettings,
     ) -> Result<Arc<ClientTls>, RunError> {
-        self.add(peers, &settings.stores, |pem| {
+        self.add(peers, &settings.stores, None, |pem| {
             let (tls, auth) = (Arc::new(pem.acceptor(settings)?), settings.client_auth);
             Ok((Arc::clone(&tls), move |pem: Pem| Ok(tls.replace(&pem.for_clients(auth))?)))
         })
@@ -113,7 +120,7 @@ impl Certificates {
                 let Ok(checked) = spawn_blocking(check).await else { return };
                 self = checked;
                 expiry.store(
-                    self.ports.iter().map(|port| port.validity.until).min().unwrap_or(0),
+                    self.ports.iter().map(|port| port.in_use.validity.until).min().unwrap_or(0),
                     Ordering::Relaxed,
                 );
                 is_forced = timeout(CHECK_INTERVAL, next(hangup.as_mut())).await.is_ok();
@@ -136,25 +143,53 @@ impl Port {
     fn check(&mut self, node: &Node, is_forced: bool) {
         let (peers, hash) = (self.peers, hash(&self.stores));
         let now = Timestamp::now().as_second();
-        // The store may have another key, which is still valid.
-        let has_successor = || {
-            self.validity.until < now
-                && Pem::read(&self.stores)
-                    .is_ok_and(|pem| pem.own_validity.until >= now && pem.validity != self.validity)
-        };
-        if self.hash != hash || is_forced || has_successor() {
+        let is_news = self.hash != hash || is_forced;
+        if is_news || self.has_successor(now) {
             self.hash = hash;
-            match Pem::read(&self.stores).and_then(|pem| (self.replace)(pem.clone()).map(|()| pem.validity)) {
-                Ok(validity) => {
-                    self.validity = validity;
-                    tracing::info!("the certificates for {peers} were read again");
-                }
-                Err(failure) => tracing::error!(
+            let failure = self.reload(is_forced).err();
+            match &failure {
+                None => tracing::info!("the certificates for {peers} were read again"),
+                Some(_) if !is_news && failure == self.failure => {}
+                Some(failure) => tracing::error!(
                     "cannot reload the certificates for {peers}, keeping the old ones: {failure}"
                 ),
             }
+            self.failure = failure;
         }
-        self.alarm.check(node, self.validity, now);
+        self.alarm.check(node, self.in_use.validity, now);
+    }
+
+    /// Returns whether the chain in use has expired, and the store has a different key that is still valid.
+    fn has_successor(&self, now: i64) -> bool {
+        let validity = self.in_use.validity;
+        validity.until < now
+            && Pem::read(&self.stores)
+                .is_ok_and(|pem| pem.own_validity.until >= now && pem.validity != validity)
+    }
+
+    /// Starts to use the files, or returns why not. `is_forced` skips the check of the trust store.
+    fn reload(&mut self, is_forced: bool) -> Result<(), String> {
+        let new = Pem::read(&self.stores).map_err(|error| error.to_string())?;
+        let verdict =
+            self.trust_check.as_ref().map_or(Verdict::Apply, |check| check.judge(&self.in_use, &new));
+        if let Verdict::Postpone(reason) = &verdict
+            && !is_forced
+        {
+            return Err(format!(
+                "with the new files, this server's certificate does not verify against its trust store ({reason}), so the servers \
+                 would reject each other. Replace the certificate too, or add the missing CA or intermediate certificate. To apply \
+                 the files anyway, for example to revoke a CA immediately, send SIGHUP"
+            ));
+        }
+        (self.replace)(new.clone()).map_err(|error| error.to_string())?;
+        self.in_use = new;
+        if let Verdict::Postpone(reason) | Verdict::Warn(reason) = verdict {
+            tracing::warn!(
+                "this server's certificate no longer verifies against its own trust store ({reason}); other servers with the same \
+                 trust store reject its new connections"
+            );
+        }
+        Ok(())
     }
 }
 

@@ -15,6 +15,7 @@ mod server;
 pub(crate) mod signals;
 mod sockets;
 mod supervisor;
+mod trust_check;
 
 use std::path::Path;
 use std::pin::pin;

@@ -11,6 +11,7 @@ use tokio::time::sleep;
 
 use super::certificates::Certificates;
 use super::sockets::bind_dual_stack;
+use super::trust_check::TrustCheck;
 use crate::config::{HostPort, PeerPlan, PlannedSecurity, Stores};
 use crate::error::RunError;
 use crate::security::stores::Pem;
@@ -35,15 +36,18 @@ pub(super) async fn open(
     let listen = own_address(&plan.listen).await;
     let is_dual_stack = listen.is_ipv6() && plan.listen.host == "0.0.0.0";
     let _guard = thread.enter();
+    let config_with = |security| TcpConfig::new(cluster, server, listen, plan.addresses.clone(), security);
     let bind = |security| {
-        let mut config = TcpConfig::new(cluster, server, listen, plan.addresses.clone(), security);
+        let mut config = config_with(security);
         config.limits.idle_timeout = config.limits.idle_timeout.max(node.peer.timing.sync_timeout());
         let transport =
             if is_dual_stack { listen_on_both_stacks(config) } else { TcpTransport::bind(config) };
         Ok::<_, RunError>(Arc::new(transport?))
     };
     let Some(stores) = stores else { return Ok(bind(security(plan, None)?)?) };
-    let transport = certificates.add("the other servers", stores, |pem| {
+    // The check replaces the security of this configuration with the certificates that it tries.
+    let trust_check = TrustCheck(config_with(Security::LoopbackOnly));
+    let transport = certificates.add("the other servers", stores, Some(trust_check), |pem| {
         let transport = bind(Security::MutualTls(pem.for_peers()))?;
         // A weak reference, so that the port does not stay open after the node drops the transport.
         let weak = Arc::downgrade(&transport);

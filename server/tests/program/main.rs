@@ -28,6 +28,7 @@ mod reference;
 mod refusals;
 mod releases;
 mod restores;
+mod rotation;
 mod security;
 mod shell;
 mod tls;

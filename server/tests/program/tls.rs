@@ -18,10 +18,10 @@ use tokio_rustls::rustls::{ClientConfig, RootCertStore};
 use super::client::Client;
 use super::harness::{TempDir, TestServer, free_ports, wait_until};
 
-struct Authority(CertifiedIssuer<'static, KeyPair>);
+pub(crate) struct Authority(pub(crate) CertifiedIssuer<'static, KeyPair>);
 
 impl Authority {
-    fn new() -> Self {
+    pub(crate) fn new() -> Self {
         let mut params = CertificateParams::new(Vec::new()).unwrap();
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         Self(CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap())
@@ -44,7 +44,7 @@ impl Authority {
     }
 
     /// Writes a key and its certificate to one file, like ZooKeeper's PEM stores. Returns the certificate.
-    fn issue(&self, name: &str, file: &Path) -> Vec<u8> {
+    pub(crate) fn issue(&self, name: &str, file: &Path) -> Vec<u8> {
         let key = KeyPair::generate().unwrap();
         let params = CertificateParams::new(vec![name.to_owned()]).unwrap();
         let certificate = params.signed_by(&key, &self.0).unwrap();
@@ -185,7 +185,7 @@ async fn clients_use_tls_and_renewed_certificates_are_read_again() {
 }
 
 /// Gives a server its own key store `peer.pem` and trust store `ca.pem`.
-fn add_stores(server: &TestServer) {
+pub(crate) fn add_stores(server: &TestServer) {
     let data = server.data.display();
     server.add(&format!(
         "ssl.quorum.keyStore.location={data}/peer.pem\nssl.quorum.trustStore.location={data}/ca.pem\n"
