@@ -270,8 +270,9 @@ pub enum EnsembleProblem {
         /// The servers whose clocks may be wrong.
         servers: Vec<ServerId>,
     },
-    /// This server has served no clients for ten seconds: it finds no quorum, is not a member, or is far behind. Only a `Node`
-    /// reports this.
+    /// This server has served no clients for ten seconds: it finds no quorum, is not a member, or is far behind. The problem
+    /// remains during failed attempts to lead or to join, until a leader is established or a synchronisation makes progress. Only a
+    /// `Node` reports this.
     #[error("the server does not serve: {reason}")]
     #[non_exhaustive]
     NotServing {

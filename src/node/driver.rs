@@ -35,12 +35,12 @@ use inbounds::Inbounds;
 use machines::MachineLog;
 use problems::ProblemLog;
 use shutdown::{Shutdown, Step};
-use status::Outage;
 use wakes::DelayedWakes;
 
 use super::alarm::Alarm;
 use super::events::{self, EventSink};
 use super::frames::FrameEncoder;
+use super::outage::Outage;
 use super::{
     Clock, Delivery, Monitor, NodeError, Outbound, ServerEnd, Shared, StatePart, StateReader, StoredState,
 };
@@ -287,7 +287,7 @@ impl Driver {
                 Poll::Ready(Some(Command::Problems(answer))) => drop(answer.send(self.current_problems(now))),
                 Poll::Ready(Some(Command::Machines(answer))) => drop(answer.send(self.peer.machines())),
                 Poll::Ready(Some(Command::WhyNotServing(answer))) => {
-                    drop(answer.send(self.peer.why_not_serving(now.time)));
+                    drop(answer.send(self.why_not_serving(now)));
                 }
                 Poll::Ready(Some(Command::FreeBytes(answer))) => _ = answer.send(self.storage.free_bytes()),
                 Poll::Ready(Some(Command::Subscribe(sink))) => {

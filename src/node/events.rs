@@ -136,7 +136,7 @@ pub(super) fn trace(server: ServerId, event: &PeerEvent) {
             %server, %peer, %tip, %acknowledged,
             "a peer lacks writes that it has acknowledged; was its disk restored from an older image? The peer counts towards a \
              quorum again once it is synced. Syncing needs a quorum of other servers, so start those that are down. If too few are \
-             left, see docs/operating/lost-data.md"
+             left, see docs/operating/lost-data.md; after a restore of all voters from volume snapshots, follow \"Files were copied\" there"
         ),
         // The driver logs the `EnsembleProblem`, which says what to do.
         PeerEvent::OtherEnsemble { peer, own, other } => {

@@ -28,6 +28,7 @@ mod loading;
 #[cfg(test)]
 pub(crate) mod manual_clock;
 mod monitor;
+mod outage;
 mod priority;
 mod recovery;
 mod spin_guard;

@@ -86,7 +86,7 @@ pub(crate) use leader_messages::{decode_active_sessions, encode_active_sessions}
 pub(crate) use members::CONFIG;
 #[allow(unused_imports, reason = "replicas are an optional feature")]
 pub(crate) use members::REPLICAS;
-pub(crate) use not_serving::NotServing;
+pub(crate) use not_serving::{NotServing, Progress};
 pub(crate) use replica::level_of_snapshot;
 
 pub use crate::consensus::{EnsembleProblem, Role};
@@ -123,6 +123,7 @@ pub struct Peer {
     /// When `tick` runs next, which it does twice per `Timing::tick`. `None` while this server does not serve clients.
     next_tick: Option<Time>,
     lag: Lag,
+    attempts: not_serving::Attempts,
     replica: Replica,
     clients: Clients,
     /// Present while this server leads, from when its first epoch is established.
@@ -198,6 +199,7 @@ impl Peer {
             member_changes: MemberChanges::default(),
             leader_replies: VecDeque::new(),
             answers: OpenAnswers::default(),
+            attempts: not_serving::Attempts::default(),
             core,
         };
         peer.core.refresh_members();

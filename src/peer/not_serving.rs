@@ -1,6 +1,6 @@
 use thiserror::Error;
 
-use crate::election::MissingVoters;
+use crate::election::{MissingVoters, Servers};
 use crate::types::ServerId;
 
 use super::EnsembleProblem;
@@ -21,6 +21,22 @@ pub(crate) enum NotServing {
         without_advice(.missing)
     )]
     MayHaveLostData { missing: MissingVoters, cause: String },
+    /// There is no leader, because this server cannot count the voters that have lost acknowledged writes.
+    #[error(
+        "{}. An attempt to lead failed, because acknowledged writes are missing on {}. Start any voters that are down. If all voters \
+         were restored from volume snapshots or copied files, stop them, delete the file `acknowledged` of each, and start the one \
+         with the longest log first; see \"Files were copied\" in docs/operating/lost-data.md",
+        without_advice(.missing),
+        Servers(.servers)
+    )]
+    VotersLostWrites { missing: MissingVoters, servers: Vec<ServerId> },
+    /// There has been no leader for a while, and the current attempt to lead or join has made no progress either.
+    #[error(
+        "there is no leader, or this server cannot join it; the logs of the other voters may say why. If they were restored from \
+         volume snapshots or copied files, see \"Files were copied\" in docs/operating/lost-data.md. Otherwise check their network \
+         and their disks"
+    )]
+    AttemptsFail,
     /// There is no leader, and the data of other servers is in the way.
     #[error("{1} ({0})")]
     OtherData(MissingVoters, EnsembleProblem),
@@ -40,12 +56,73 @@ pub(crate) enum NotServing {
     ComparesMachines,
 }
 
+/// What a server has learned in its attempts to lead or to join a leader.
+#[derive(Debug, Default)]
+pub(super) struct Attempts {
+    steps: u64,
+    /// The voters that were missing acknowledged writes when this server tried to lead, since the last progress.
+    with_lost_writes: Vec<ServerId>,
+}
+
+/// How far a server has come on its way to serving.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Progress {
+    /// Grows whenever the server begins to synchronise a learner, or begins to serve.
+    pub(crate) steps: u64,
+    /// Whether its leader has begun to synchronise it. The first data can take long to arrive.
+    pub(crate) is_being_synchronised: bool,
+    /// The server that this one is joining, if it reports that it is an established leader.
+    pub(crate) established_leader: Option<ServerId>,
+}
+
+impl Attempts {
+    /// Records that the server begins to synchronise a learner, or begins to serve.
+    pub(super) fn record_progress(&mut self) {
+        self.steps += 1;
+        self.with_lost_writes.clear();
+    }
+
+    pub(super) fn record_lost_writes(&mut self, voter: ServerId) {
+        if let Err(index) = self.with_lost_writes.binary_search(&voter) {
+            self.with_lost_writes.insert(index, voter);
+        }
+    }
+
+    pub(super) const fn steps(&self) -> u64 {
+        self.steps
+    }
+
+    pub(super) fn with_lost_writes(&self) -> &[ServerId] {
+        &self.with_lost_writes
+    }
+}
+
 impl NotServing {
+    /// Returns whether the server is in an election.
+    pub(crate) const fn is_looking(&self) -> bool {
+        matches!(
+            self,
+            Self::NotAMember
+                | Self::NoLeader(_)
+                | Self::MayHaveLostData { .. }
+                | Self::VotersLostWrites { .. }
+                | Self::OtherData(..)
+        )
+    }
+
+    /// Returns whether the server is trying to lead or to join a leader, or is between such an attempt and the next election.
+    pub(crate) const fn is_attempt(&self) -> bool {
+        matches!(self, Self::Elected | Self::Joining(_) | Self::AwaitsDisk)
+    }
+
     /// Returns the label for metrics.
     pub(crate) const fn label(&self) -> &'static str {
         match self {
             Self::NotAMember => "not_a_member",
-            Self::NoLeader(_) | Self::MayHaveLostData { .. } => "no_leader",
+            Self::NoLeader(_)
+            | Self::MayHaveLostData { .. }
+            | Self::VotersLostWrites { .. }
+            | Self::AttemptsFail => "no_leader",
             Self::OtherData(..) => "other_data",
             Self::AwaitsDisk => "disk",
             Self::Elected | Self::Joining(_) => "synchronising",
@@ -58,12 +135,15 @@ impl NotServing {
     /// Returns the problem to report if this reason lasts.
     pub(crate) fn problem(&self) -> Option<EnsembleProblem> {
         match self {
-            Self::NotAMember | Self::NoLeader(_) | Self::MayHaveLostData { .. } | Self::FarBehind => {
-                Some(EnsembleProblem::NotServing { reason: self.to_string() })
-            }
+            Self::NotAMember
+            | Self::NoLeader(_)
+            | Self::MayHaveLostData { .. }
+            | Self::VotersLostWrites { .. }
+            | Self::AttemptsFail
+            | Self::FarBehind => Some(EnsembleProblem::NotServing { reason: self.to_string() }),
             // These have problems of their own.
             Self::OtherData(..) | Self::AwaitsDisk | Self::LargeFramesLost(_) => None,
-            // These take long with a large state, and need no operator.
+            // These take long with a large state, and need no operator. If attempts keep failing, the reason is a different one.
             Self::Elected | Self::Joining(_) | Self::ComparesMachines => None,
         }
     }

@@ -175,6 +175,7 @@ impl Peer {
                 self.core.emit(Output::ReadSnapshot { learner, zxid, offset, limit });
             }
             ZabOutput::SnapshotNeeded { at_least } => {
+                self.attempts.record_progress();
                 if self.replica.request_snapshot(at_least) {
                     self.compare_states();
                 }
@@ -255,6 +256,7 @@ impl Peer {
     fn handle_zab_event(&mut self, event: ZabEvent) {
         match event {
             ZabEvent::LearnerSync { learner, mode } => {
+                self.attempts.record_progress();
                 if let Some(leader) = &mut self.leader {
                     leader.forget_learner(&self.core, learner);
                 }
@@ -265,6 +267,10 @@ impl Peer {
             ZabEvent::NewVoters(voters) => self.core.event(PeerEvent::NewVoters { voters }),
             ZabEvent::BecameStandalone(previous) => self.core.event(PeerEvent::BecameStandalone { previous }),
             ZabEvent::PeerLostWrites { peer, tip, acknowledged } => {
+                // An established leader sends the missing writes again.
+                if !self.is_serving() {
+                    self.attempts.record_lost_writes(peer);
+                }
                 self.core.event(PeerEvent::PeerLostWrites { peer, tip, acknowledged });
             }
             ZabEvent::LinkReset { peer, reason } => self.core.event(PeerEvent::LinkReset { peer, reason }),

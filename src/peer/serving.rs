@@ -2,12 +2,13 @@
 //! and connected to the leader, unless it [lags](super::lag) far or cannot write. A server with machines first waits for their
 //! [comparison](super::start_check).
 
+use crate::election::MissingVoters;
 use crate::types::{ClientId, Epoch, Time, Zxid};
 
 use super::cost::{is_expensive_read, is_expensive_watch, is_expensive_write};
 use super::lag::Lag;
 use super::leader_messages::LeaderRequest;
-use super::{NotServing, Peer, PeerEvent, Request, SessionRequest};
+use super::{NotServing, Peer, PeerEvent, Progress, Request, SessionRequest};
 
 /// The largest number of sessions in one report to the leader.
 const MAX_TOUCHED: usize = 100_000;
@@ -49,16 +50,40 @@ impl Peer {
             (Some(missing), Some(problem)) => NotServing::OtherData(missing, problem),
             // A server without data can still be a guest.
             _ if !is_member && protocol.zab().durable_tip() > Zxid::ZERO => NotServing::NotAMember,
-            (Some(missing), None) => match protocol.cause_of_loss() {
-                Some(cause) => NotServing::MayHaveLostData { missing, cause: cause.to_owned() },
-                None => NotServing::NoLeader(missing),
-            },
+            (Some(missing), None) => self.loss_of_data(&missing).unwrap_or(NotServing::NoLeader(missing)),
             (None, _) => NotServing::AwaitsDisk,
+        }
+    }
+
+    /// Returns the likely reason why attempts to lead or to join a leader keep failing.
+    pub(crate) fn why_attempts_fail(&self) -> NotServing {
+        // Between two elections, no voter is known to be missing.
+        let missing = MissingVoters::default();
+        self.loss_of_data(&missing).unwrap_or(NotServing::AttemptsFail)
+    }
+
+    /// Returns the reason for having no leader if this server, or another voter, is known to have lost data.
+    fn loss_of_data(&self, missing: &MissingVoters) -> Option<NotServing> {
+        if let Some(cause) = self.core.protocol.cause_of_loss() {
+            return Some(NotServing::MayHaveLostData { missing: missing.clone(), cause: cause.to_owned() });
+        }
+        let servers = self.attempts.with_lost_writes();
+        (!servers.is_empty())
+            .then(|| NotServing::VotersLostWrites { missing: missing.clone(), servers: servers.to_vec() })
+    }
+
+    pub(crate) fn progress(&self, now: Time) -> Progress {
+        let protocol = &self.core.protocol;
+        Progress {
+            steps: self.attempts.steps(),
+            is_being_synchronised: protocol.zab().has_begun_sync(),
+            established_leader: protocol.established_leader(now),
         }
     }
 
     pub(super) fn serve(&mut self, epoch: Epoch) {
         self.replica.forget_transfer();
+        self.attempts.record_progress();
         if !self.is_serving() {
             self.lag = Lag::new(&self.core);
         }

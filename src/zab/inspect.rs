@@ -86,6 +86,11 @@ impl Zab {
         }
     }
 
+    /// Returns whether this server is a learner whose leader has begun to synchronise it on the current link.
+    pub(crate) fn has_begun_sync(&self) -> bool {
+        matches!(&self.role, RoleState::Learner(learner) if learner.has_begun_sync())
+    }
+
     /// Returns the zxid of the newest saved snapshot, if there is one.
     pub(crate) fn newest_snapshot(&self) -> Option<Zxid> {
         self.core.history.snapshot()

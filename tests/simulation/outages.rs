@@ -377,6 +377,38 @@ fn snapshot_on_a_narrow_link_makes_no_link_bad() {
 }
 
 #[test]
+fn problem_of_a_lost_quorum_ends_when_a_long_synchronisation_begins() {
+    let mut config = embedded(3);
+    config.limits.snapshot_every = 2;
+    config.limits.log_window = 1;
+    Scene::run(1, &config, async |scene| {
+        let late = &scene.others[1];
+        late.crash();
+        for _ in 0..12 {
+            scene.client.create("/part-", vec![1; 50_000]).sequential().await.unwrap();
+            scene.world.sleep(ms(1_000)).await;
+        }
+        scene.others[0].crash();
+        late.isolate();
+        late.restart();
+        scene.world.sleep(ms(15_000)).await;
+        assert_eq!(scene.problems().await.len(), 2);
+
+        late.rejoin();
+        let narrow = LinkFaults { bytes_per_milli: 40, ..LinkFaults::default() };
+        scene.world.apply(Fault::Link(scene.leader.id(), late.id(), narrow));
+        scene.world.sleep(ms(5_000)).await;
+        let mut seconds_without_service = 0;
+        while !late.status().unwrap().serving {
+            assert_eq!(scene.problems().await, [], "after {seconds_without_service} s");
+            scene.world.sleep(ms(1_000)).await;
+            seconds_without_service += 1;
+        }
+        assert!(seconds_without_service >= 5, "the synchronisation was too fast to show anything");
+    });
+}
+
+#[test]
 fn lasting_loss_of_the_quorum_is_a_problem() {
     Scene::run(1, &embedded(3), async |scene| {
         scene.others.iter().for_each(SimServer::crash);

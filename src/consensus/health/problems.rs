@@ -1,11 +1,10 @@
 //! What an operator has to know about the links and the failures of a server.
 
-use crate::types::Time;
+use crate::types::{ServerId, Time};
 
 use super::super::view::View;
 use super::super::{EnsembleProblem, Role};
 use super::Health;
-use super::contact::Contact;
 use super::message::State;
 
 impl Health {
@@ -13,14 +12,20 @@ impl Health {
     pub(in crate::consensus) fn problems(&self, view: &View<'_>, now: Time) -> Vec<EnsembleProblem> {
         let lost_frames = self.leader_link_problem(view, now).or_else(|| self.other_link_problem(view, now));
         let mut problems = Vec::from_iter(lost_frames);
-        let leads = |contact: &Contact| contact.report.state == State::Leading && contact.is_heard(now);
         if let Some(cause) = self.failures.cause()
-            && (view.is_serving || self.contacts.values().any(leads))
+            && (view.is_serving || self.contacts.keys().any(|other| self.reports_leading(*other, now)))
         {
             problems.push(EnsembleProblem::CannotLead { server: view.server, cause });
         }
         problems.extend(self.findings.problems(view.server));
         problems
+    }
+
+    /// Returns whether a recent report of `server` shows that it is an established leader.
+    pub(in crate::consensus) fn reports_leading(&self, server: ServerId, now: Time) -> bool {
+        self.contacts
+            .get(&server)
+            .is_some_and(|contact| contact.report.state == State::Leading && contact.is_heard(now))
     }
 
     /// Returns the problem of the link to the leader, if it loses large frames in either direction.

@@ -49,6 +49,11 @@ impl Protocol {
             || self.zab.leader() == Some(member) && self.zab.is_synced()
     }
 
+    /// Returns the server that this one follows or is joining, if that server reports that it is an established leader.
+    pub(crate) fn established_leader(&self, now: Time) -> Option<ServerId> {
+        self.leader().filter(|leader| self.health.reports_leading(*leader, now))
+    }
+
     /// Returns whether this server's writes do not reach its leader. It must not keep the sessions of its clients alive then.
     pub(crate) fn loses_writes(&self) -> bool {
         self.zab.leader().is_some_and(|leader| self.health.loses_large_frames_to(leader))

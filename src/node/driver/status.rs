@@ -4,19 +4,9 @@ use std::time::Duration;
 
 use super::{Driver, StatusWaiter};
 use crate::load::limits::WORK_SLICE;
+use crate::node::outage::Outage;
 use crate::peer::{EnsembleProblem, NotServing, Role};
-use crate::types::{Now, Time};
-
-/// A shorter outage is no problem, and is not logged: an election may take a moment.
-const LASTING: Duration = Duration::from_secs(10);
-const WARNING_INTERVAL: Duration = Duration::from_secs(60);
-
-/// A time in which the server accepts no clients.
-#[derive(Clone, Copy)]
-pub(super) struct Outage {
-    since: Time,
-    next_warning: Time,
-}
+use crate::types::Now;
 
 impl Driver {
     /// Answers the callers that wait for a change of the status, if it has changed.
@@ -49,26 +39,33 @@ impl Driver {
     /// Logs from time to time why the server does not serve, or serves with other members than configured.
     pub(super) fn warn_if_not_serving(&mut self, now: Now) {
         self.warn_if_members_differ(now);
-        if self.peer.accepts_clients() {
+        let Some(reason) = self.peer.why_not_serving(now.time) else {
             self.outage = None;
             return;
-        }
-        let outage = self.outage.get_or_insert_with(|| {
-            // No event shows why such a server has sent its clients away.
-            let is_behind = self.peer.why_not_serving(now.time) == Some(NotServing::FarBehind);
-            Outage { since: now.time, next_warning: if is_behind { now.time } else { now.time + LASTING } }
-        });
-        if now.time < outage.next_warning {
+        };
+        let outage = self.outage.get_or_insert_with(|| Outage::begin(now.time, &reason));
+        outage.observe(now.time, &reason, self.peer.progress(now.time));
+        if !outage.take_warning(now.time) {
             return;
         }
-        outage.next_warning = now.time + WARNING_INTERVAL;
-        match self.peer.why_not_serving(now.time) {
+        match self.why_not_serving(now) {
             // A replica with seeds logs what it waits for by itself, with addresses and with advice of its own.
-            Some(NotServing::NoLeader(_) | NotServing::OtherData(..) | NotServing::NotAMember)
-                if self.shared.config.peer.list_is_only_initial => {}
+            Some(
+                NotServing::NoLeader(_)
+                | NotServing::AttemptsFail
+                | NotServing::OtherData(..)
+                | NotServing::NotAMember,
+            ) if self.shared.config.peer.list_is_only_initial => {}
             Some(reason) => tracing::warn!(server = %self.server, "the server does not serve: {reason}"),
             None => {}
         }
+    }
+
+    /// Returns why the server accepts no clients. While its attempts to lead or to join keep failing, the reason is that failure.
+    pub(super) fn why_not_serving(&self, now: Now) -> Option<NotServing> {
+        let reason = self.peer.why_not_serving(now.time)?;
+        let is_stalled = reason.is_attempt() && self.outage.as_ref().is_some_and(Outage::is_stalled);
+        Some(if is_stalled { self.peer.why_attempts_fail() } else { reason })
     }
 
     /// Logs a turn that kept a leader from sending heartbeats for the whole sync timeout. A long turn with little `work` is
@@ -88,9 +85,9 @@ impl Driver {
 
     /// Returns the problem of a lasting outage. [`warn_if_not_serving`](Self::warn_if_not_serving) logs it.
     pub(super) fn outage_problem(&self, now: Now) -> Option<EnsembleProblem> {
-        if now.time < self.outage?.since + LASTING {
+        if !self.outage.as_ref()?.is_lasting(now.time) {
             return None;
         }
-        self.peer.why_not_serving(now.time)?.problem()
+        self.why_not_serving(now)?.problem()
     }
 }

@@ -367,6 +367,11 @@ impl Learner {
         self.state.serving.is_synced()
     }
 
+    pub(super) const fn has_begun_sync(&self) -> bool {
+        use LearnerPhase::{CatchingUp, Entered, Entering, Receiving};
+        matches!(self.state.phase, Receiving { .. } | CatchingUp | Entering { .. } | Entered)
+    }
+
     pub(super) fn epoch(&self) -> Option<Epoch> {
         (self.state.phase != LearnerPhase::Joining).then_some(self.epoch)
     }

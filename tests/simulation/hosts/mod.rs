@@ -27,3 +27,4 @@ mod stop_together;
 mod support;
 mod surroundings;
 mod tokio_code;
+mod volume_snapshots;

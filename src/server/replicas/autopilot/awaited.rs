@@ -129,7 +129,8 @@ impl fmt::Display for Waiting {
                 "the leader of the ensemble, whose voters are at {at}. Most of them must run with their directories. {IF_LOST}"
             ),
             Awaited::Quorum(at) if at.0.is_empty() => f.write_str(
-                "a leader, or for its data. All voters answer, so check the network between them, and their disks",
+                "a leader, or for its data. All voters answer. If they were restored from volume snapshots or copied files, follow \
+                 \"Files were copied\" in docs/operating/lost-data.md. Otherwise check the network between them, and their disks",
             ),
             Awaited::Quorum(at) => {
                 write!(f, "a quorum; the voters at {at} do not answer. Start them with their directories. {IF_LOST}")
