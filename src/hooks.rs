@@ -21,7 +21,7 @@ pub use crate::load::limits::ZOOKEEPER_DECODING;
 #[cfg(feature = "tokio-no-provider")]
 pub use crate::node::expiry::ExpiryAlarm;
 pub use crate::node::frames::{FrameEncoder, decode_message};
-pub use crate::node::host_state::ShardEvent;
+pub use crate::node::host_state::{CertificateDates, ShardEvent};
 #[cfg(feature = "tokio-no-provider")]
 pub use crate::platform::{
     FileLocks, LockedFile, Platform, QuorumThread, StartingServer, simulated as simulated_platform,
@@ -64,6 +64,21 @@ pub fn why_unready(node: &Node) -> Option<&'static str> {
 /// Returns how many bytes a server's disk has room for, if that is known.
 pub async fn free_bytes(node: &Node) -> Option<u64> {
     node.free_bytes().await
+}
+
+/// What a server knows about its disk and its certificates, for metrics.
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub struct Resources {
+    /// The size of the disk in bytes, if it is known.
+    pub disk_size: Option<u64>,
+    /// `None` without certificates.
+    pub certificates: Option<CertificateDates>,
+}
+
+/// Returns what a server knows about its disk and its certificates.
+pub async fn resources(node: &Node) -> Resources {
+    Resources { disk_size: node.disk_size().await, certificates: node.host_state().certificate_dates() }
 }
 
 /// Returns how often something has happened to the shards of a server's own clients.

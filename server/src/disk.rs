@@ -24,6 +24,11 @@ pub(crate) fn free(dir: &Path) -> Option<u64> {
     rustix::fs::statvfs(dir).ok().map(|disk| disk.f_bavail.saturating_mul(disk.f_frsize))
 }
 
+/// Returns the size in bytes of the disk of a directory.
+pub(crate) fn total(dir: &Path) -> Option<u64> {
+    rustix::fs::statvfs(dir).ok().map(|disk| disk.f_blocks.saturating_mul(disk.f_frsize))
+}
+
 /// Returns the newest snapshot in a directory: its zxid, and when it was written, in seconds since 1970.
 pub(crate) fn last_snapshot(dir: &Path) -> Option<(u64, u64)> {
     let entries = fs::read_dir(dir).ok()?;

@@ -73,6 +73,7 @@ pub(super) enum Command {
     Machines(oneshot::Sender<Vec<MachineStatus>>),
     WhyNotServing(oneshot::Sender<Option<NotServing>>),
     FreeBytes(oneshot::Sender<Option<u64>>),
+    DiskSize(oneshot::Sender<Option<u64>>),
     Subscribe(EventSink),
     /// Asks for the data of a backup. The answer is `None` if the server does not serve.
     Backup(oneshot::Sender<Option<StoredState>>),
@@ -290,6 +291,7 @@ impl Driver {
                     drop(answer.send(self.why_not_serving(now)));
                 }
                 Poll::Ready(Some(Command::FreeBytes(answer))) => _ = answer.send(self.storage.free_bytes()),
+                Poll::Ready(Some(Command::DiskSize(answer))) => _ = answer.send(self.storage.disk_size()),
                 Poll::Ready(Some(Command::Subscribe(sink))) => {
                     self.events.retain(|sink| !sink.is_closed());
                     self.events.push(sink);

@@ -3,10 +3,11 @@
 use std::sync::Arc;
 
 use super::Node;
+use super::host_state::CertificateDates;
 use crate::peer::EnsembleProblem;
 use crate::transport::links::validity::{DAY, Validity, date};
 
-/// The warnings and the problem for the certificates of one port.
+/// The warnings, the problem and the metrics for the certificates of one port.
 #[derive(Debug)]
 pub struct ExpiryAlarm {
     peers: &'static str,
@@ -28,6 +29,8 @@ impl ExpiryAlarm {
     /// expired. Handshakes still work after the expiry of the trusted CA. `now` is in seconds since 1970.
     pub fn check(&mut self, node: &Node, validity: Validity, now: i64) {
         let peers = self.peers;
+        let dates = CertificateDates { expiry: validity.until, renewal_due: validity.renewal_due };
+        node.host_state().set_certificate_dates(peers, dates);
         let has_warned = self.last_warning.is_some_and(|(about, at)| about == validity && now < at + DAY);
         if !has_warned && let Some(warning) = validity.expiry_warning(now) {
             self.last_warning = Some((validity, now));

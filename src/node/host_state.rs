@@ -20,8 +20,20 @@ pub(crate) struct HostState {
     /// One for each `ShardEvent`.
     shard_events: [AtomicU64; 6],
     problems: Mutex<Vec<Weak<EnsembleProblem>>>,
+    /// The dates of the certificates of each port, by the name of its peers.
+    certificates: Mutex<BTreeMap<&'static str, CertificateDates>>,
     /// The last good data of the configurations whose sessions have expired, for their successors.
     pub(crate) expired_configs: Mutex<BTreeMap<ZnodePath, Bytes>>,
+}
+
+/// The next dates that matter for a set of certificates, in seconds since 1970.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct CertificateDates {
+    /// When the first of them expires.
+    pub expiry: i64,
+    /// When the first of them is so close to its expiry that an operator should be alerted.
+    pub renewal_due: i64,
 }
 
 /// Something that happens to a member of shards, or to a job.
@@ -62,6 +74,20 @@ impl HostState {
 
     pub(crate) fn problems(&self) -> Vec<EnsembleProblem> {
         self.problems.lock().iter().filter_map(Weak::upgrade).map(Arc::unwrap_or_clone).collect()
+    }
+
+    #[cfg(feature = "tokio-no-provider")]
+    pub(crate) fn set_certificate_dates(&self, peers: &'static str, dates: CertificateDates) {
+        self.certificates.lock().insert(peers, dates);
+    }
+
+    /// Returns the earliest dates of all ports, or `None` without certificates.
+    pub(crate) fn certificate_dates(&self) -> Option<CertificateDates> {
+        let all = self.certificates.lock();
+        Some(CertificateDates {
+            expiry: all.values().map(|dates| dates.expiry).min()?,
+            renewal_due: all.values().map(|dates| dates.renewal_due).min()?,
+        })
     }
 
     pub(crate) fn record(&self, event: ShardEvent) {

@@ -421,6 +421,12 @@ impl Node {
         self.ask(Command::FreeBytes).await.ok()?
     }
 
+    pub(crate) async fn disk_size(&self) -> Option<u64> {
+        let (sender, receiver) = oneshot::channel();
+        self.command(Command::DiskSize(sender)).ok()?;
+        receiver.await.ok()?
+    }
+
     /// Returns the status of each of the host's machines: its version, and how long its calls take.
     ///
     /// # Errors

@@ -48,6 +48,12 @@ pub trait FileSystem: Send + Sync {
         None
     }
 
+    /// Returns the size of the disk in bytes, for metrics. By default that is unknown.
+    #[doc(hidden)]
+    fn disk_size(&self) -> Option<u64> {
+        None
+    }
+
     /// Returns the same directory for a caller that only reads, if opening its files then needs fewer permissions.
     #[doc(hidden)]
     fn read_only_view(&self) -> Option<Arc<dyn FileSystem>> {
@@ -203,6 +209,12 @@ impl FileSystem for OsFileSystem {
         // Some file systems, such as ramfs, report only zeros.
         let disk = rustix::fs::statvfs(&self.dir).ok().filter(|disk| disk.f_blocks > 0)?;
         Some(disk.f_bavail.saturating_mul(disk.f_frsize))
+    }
+
+    #[cfg(any(target_os = "linux", target_os = "macos"))]
+    fn disk_size(&self) -> Option<u64> {
+        let disk = rustix::fs::statvfs(&self.dir).ok().filter(|disk| disk.f_blocks > 0)?;
+        Some(disk.f_blocks.saturating_mul(disk.f_frsize))
     }
 
     fn read_only_view(&self) -> Option<Arc<dyn FileSystem>> {

@@ -132,6 +132,12 @@ pub trait Storage: Send + Sync {
         None
     }
 
+    /// Returns the size of the disk in bytes, for metrics. By default that is unknown. Must not block.
+    #[doc(hidden)]
+    fn disk_size(&self) -> Option<u64> {
+        None
+    }
+
     /// Returns whether another program has deleted or replaced files that a restart needs. Must not block.
     #[doc(hidden)]
     fn has_deleted_files(&self) -> bool {

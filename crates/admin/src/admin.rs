@@ -75,13 +75,22 @@ impl AdminService {
         if self.is_starting() {
             return Ok(metrics::text(&[metrics::serving(false)]));
         }
-        let mut all = metrics::collect(&self.facts(Detail::Counts).await?);
+        let facts = self.facts(Detail::Counts).await?;
+        let mut all = metrics::collect(&facts);
         let (node, _) = self.server()?;
         all.extend(metrics::shard_metrics(&node));
         let free = quorate::hooks::free_bytes(&node).await;
         all.extend(free.map(|free| {
             metrics::gauge("free_disk_bytes", "Free bytes on the disk of the data", free as f64)
         }));
+        all.extend(facts.resources.disk_size.map(|size| {
+            metrics::gauge("total_disk_bytes", "Size in bytes of the disk of the data", size as f64)
+        }));
+        all.push(metrics::gauge(
+            "num_alive_connections",
+            "Connections from clients",
+            facts.status.clients as f64,
+        ));
         Ok(metrics::text(&all))
     }
 
@@ -123,6 +132,7 @@ impl AdminService {
             status,
             problems,
             not_serving: quorate::hooks::why_not_serving(&node).await.map(|(label, _)| label),
+            resources: quorate::hooks::resources(&node).await,
             machines,
             inspection,
             totals: self.0.counters.totals(),

@@ -1,6 +1,7 @@
 use std::time::Duration;
 
 use quorate::Now;
+use quorate::hooks::Resources;
 use quorate::machine::MachineStatus;
 use quorate::peer::{EnsembleProblem, Inspection, Role, Status};
 
@@ -20,6 +21,7 @@ pub struct Facts {
     pub problems: Vec<EnsembleProblem>,
     /// The label of the reason why it accepts no clients.
     pub(crate) not_serving: Option<&'static str>,
+    pub(crate) resources: Resources,
     /// The host's own state machines.
     pub machines: Vec<MachineStatus>,
     /// Its contents.

@@ -1,6 +1,6 @@
 use std::fmt::Write as _;
 
-use quorate::hooks::{ShardEvent, shard_events};
+use quorate::hooks::{CertificateDates, ShardEvent, shard_events};
 use quorate::machine::MachineStatus;
 use quorate::peer::{EnsembleProblem, LearnerLag, Status};
 use quorate::{Node, ServerId};
@@ -31,6 +31,7 @@ enum Measure {
 /// Returns all current metrics of a server.
 pub fn collect(facts: &Facts) -> Vec<Metric> {
     let mut metrics = gauges(facts);
+    metrics.extend(certificate_metrics(facts.resources.certificates));
     metrics.extend(leader_metrics(facts));
     metrics.extend(machine_metrics(facts));
     metrics.extend(total_metrics(&facts.totals));
@@ -104,6 +105,21 @@ fn gauges(facts: &Facts) -> Vec<Metric> {
             "feature_level",
             "Version of messages and transactions that all servers support",
             f64::from(status.feature_level),
+        ),
+    ]
+}
+
+fn certificate_metrics(dates: Option<CertificateDates>) -> [Metric; 2] {
+    [
+        gauge(
+            "certificate_expiry",
+            "When the first certificate of this server or of its authorities expires, in seconds since 1970; 0 without any",
+            dates.map_or(0, |dates| dates.expiry) as f64,
+        ),
+        gauge(
+            "certificate_renewal_due",
+            "When the first of those certificates has 14 days left, or a fifth of its lifetime if that is less; 0 without any",
+            dates.map_or(0, |dates| dates.renewal_due) as f64,
         ),
     ]
 }

@@ -18,12 +18,13 @@ pub(super) struct Facts {
     pub(super) standalone: bool,
     /// Whether the list that the server was started with differs from the members.
     pub(super) members_differ: bool,
-    /// Two times in seconds since 1970, or 0.
-    pub(super) certificate_expiry: i64,
+    /// In seconds since 1970, or 0.
     pub(super) last_backup: i64,
     pub(super) backup_failures: u32,
     /// The free bytes on the fuller one of the two disks.
     pub(super) free_disk: u64,
+    /// The size in bytes of the larger one. An alert that allows less free space on a small disk must not overlook a large one.
+    pub(super) disk_size: u64,
 }
 
 impl Deref for Facts {
@@ -55,20 +56,20 @@ impl Facts {
             None => ServerReport::stopped(),
         };
         let members_differ = common.status.members.differs_from(&admin.plan.node.peer.ensemble);
-        let [certificate_expiry, last_backup] =
-            [&*admin.certificate_expiry, &admin.backups.last].map(|time| time.load(Ordering::Relaxed));
+        let last_backup = admin.backups.last.load(Ordering::Relaxed);
         let backup_failures = admin.backups.failures.load(Ordering::Relaxed);
         let free_disk = admin.directories.iter().filter_map(|dir| disk::free(dir)).min().unwrap_or(0);
+        let disk_size = admin.directories.iter().filter_map(|dir| disk::total(dir)).max().unwrap_or(0);
         let standalone = admin.settings.ensemble.standalone;
         Ok(Self {
             common,
             report,
             standalone,
             members_differ,
-            certificate_expiry,
             last_backup,
             backup_failures,
             free_disk,
+            disk_size,
         })
     }
 

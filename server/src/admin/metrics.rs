@@ -45,9 +45,9 @@ pub(super) fn collect(facts: &Facts) -> Vec<Metric> {
             facts.free_disk as f64,
         ),
         gauge(
-            "certificate_expiry",
-            "When the first certificate of this server or of its authorities expires, in seconds since 1970; 0 without any",
-            facts.certificate_expiry as f64,
+            "total_disk_bytes",
+            "Size in bytes of the disk of the data or of the log, whichever is larger",
+            facts.disk_size as f64,
         ),
         gauge(
             "last_backup",

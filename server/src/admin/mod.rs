@@ -39,7 +39,6 @@ pub(crate) mod sizes;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::AtomicI64;
 use std::time::Duration;
 
 use axum::Router;
@@ -79,8 +78,6 @@ pub struct Admin {
     /// `None` if the key file could not be written.
     key: Option<Key>,
     tls: Option<Arc<ClientTls>>,
-    /// In seconds since 1970, or 0.
-    pub(crate) certificate_expiry: Arc<AtomicI64>,
     pub(crate) backups: Arc<ScheduleState>,
 }
 
@@ -108,7 +105,6 @@ impl Admin {
             settings,
             plan,
             tls,
-            certificate_expiry: Arc::default(),
             backups: Arc::default(),
         })
     }

@@ -3,12 +3,11 @@
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
 use jiff::Timestamp;
 use quorate::Node;
-use quorate::hooks::{ExpiryAlarm, Validity};
+use quorate::hooks::ExpiryAlarm;
 use quorate_zookeeper::ClientTls;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::task::spawn_blocking;
@@ -101,10 +100,9 @@ impl Certificates {
         }
     }
 
-    /// Reads the files again when they change, and at each SIGHUP. Keeps the first time at which a certificate expires in
-    /// `expiry`, and lets `node` report an expired one. The signal is handled from this call on, even without certificates, because
-    /// it would end the process.
-    pub(super) fn keep_current(mut self, node: Node, expiry: Arc<AtomicI64>) -> impl Future<Output = ()> {
+    /// Reads the files again when they change, and at each SIGHUP. Lets `node` report when a certificate expires. The signal is
+    /// handled from this call on, even without certificates, because it would end the process.
+    pub(super) fn keep_current(mut self, node: Node) -> impl Future<Output = ()> {
         let mut hangup = signal(SignalKind::hangup())
             .inspect_err(|error| tracing::error!("cannot handle SIGHUP: {error}"))
             .ok();
@@ -119,10 +117,6 @@ impl Certificates {
                 };
                 let Ok(checked) = spawn_blocking(check).await else { return };
                 self = checked;
-                expiry.store(
-                    self.ports.iter().map(|port| port.in_use.validity.until).min().unwrap_or(0),
-                    Ordering::Relaxed,
-                );
                 is_forced = timeout(CHECK_INTERVAL, next(hangup.as_mut())).await.is_ok();
                 if is_forced && self.ports.is_empty() && self.keytab.is_none() {
                     tracing::info!("SIGHUP has no effect: there are no certificates");

@@ -90,7 +90,7 @@ impl RunningServer {
             setup.clone(),
             admin_tls,
         );
-        tasks.spawn(certificates.keep_current(node.clone(), Arc::clone(&admin.certificate_expiry)));
+        tasks.spawn(certificates.keep_current(node.clone()));
         tasks.spawn(Arc::clone(&admin).record_history());
         tasks.spawn(files::record_first_data(node.clone(), plan.directories.data.clone()));
         if let Some(backups) = settings.backups.clone() {

@@ -310,6 +310,10 @@ impl Storage for FileStorage {
         self.core.reserve.measured()
     }
 
+    fn disk_size(&self) -> Option<u64> {
+        self.core.reserve.measured_size()
+    }
+
     fn has_deleted_files(&self) -> bool {
         // As in `free_bytes`, the caller gets the result of the call before. Without threads, a look could block it.
         // After `close`, a look would keep the directory locked.

@@ -34,6 +34,7 @@ struct Reserve {
     /// Locked while the reserve file is created or removed.
     file: Mutex<()>,
     free: Mutex<Option<u64>>,
+    disk_size: Mutex<Option<u64>>,
 }
 
 struct ReservedFile {
@@ -50,6 +51,7 @@ impl ReserveFileSystem {
             is_used: AtomicBool::new(false),
             file: Mutex::new(()),
             free: Mutex::default(),
+            disk_size: Mutex::default(),
         };
         Self { reserve: Arc::new(reserve) }
     }
@@ -62,6 +64,11 @@ impl ReserveFileSystem {
     /// Returns the free space at the last measurement, or at the last use or restore of the reserve.
     pub(super) fn measured(&self) -> Option<u64> {
         *self.reserve.free.lock()
+    }
+
+    /// Returns the size of the disk at the last measurement. A volume can grow while it is in use.
+    pub(super) fn measured_size(&self) -> Option<u64> {
+        *self.reserve.disk_size.lock()
     }
 
     /// Returns whether the disk is full and the log uses the reserve.
@@ -79,6 +86,8 @@ impl Reserve {
     fn measure(&self) {
         let free = self.fs.free_bytes();
         *self.free.lock() = free;
+        let disk_size = self.fs.disk_size();
+        *self.disk_size.lock() = disk_size;
     }
 
     fn restore(&self) -> io::Result<()> {

@@ -11,6 +11,9 @@ use super::certificate::Certificate;
 /// A day, in seconds.
 pub(crate) const DAY: i64 = 24 * 60 * 60;
 
+/// How long before an expiry the renewal is due, unless that is more than a fifth of the certificate's lifetime.
+const RENEWAL_NOTICE: i64 = 14 * DAY;
+
 /// The period in which a certificate is valid. All times are in seconds since 1970.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
@@ -21,13 +24,17 @@ pub struct Validity {
     pub until: i64,
     /// In a chain, the last second in which handshakes succeed. They do not check the dates of the trusted CA.
     pub(crate) usable_until: i64,
+    /// When the renewal is due. In a chain, that is the earliest such time, which need not be that of the first expiry.
+    pub(crate) renewal_due: i64,
 }
 
 impl Validity {
     /// Creates a period that includes both ends.
     #[must_use]
     pub const fn new(from: i64, until: i64) -> Self {
-        Self { from, until, usable_until: until }
+        let fifth = until.saturating_sub(from) / 5;
+        let notice = if fifth < RENEWAL_NOTICE { fifth } else { RENEWAL_NOTICE };
+        Self { from, until, usable_until: until, renewal_due: until.saturating_sub(notice) }
     }
 
     /// Returns the validity of the certificate that expires first, on the way from the first of `chain` to its authority. Of several
@@ -43,15 +50,17 @@ impl Validity {
         let mut others: Vec<_> = intermediates.iter().chain(&authorities).collect();
         let mut current = &own;
         let mut shortest = Self::of(current);
+        let mut renewal_due = shortest.renewal_due;
         while !current.names_as_issuer(current) {
             let issuers = others.extract_if(.., |other| current.names_as_issuer(other));
             let Some(issuer) = issuers.max_by_key(|issuer| Self::of(issuer).until) else { break };
             shortest = std::cmp::min_by_key(shortest, Self::of(issuer), |validity| validity.until);
+            renewal_due = renewal_due.min(Self::of(issuer).renewal_due);
             current = issuer;
         }
         let usable_until = end_of_best_path(&own, &intermediates, &authorities)
             .unwrap_or_else(|| end_with_direct_issuer(&own, &intermediates));
-        Some(Self { usable_until, ..shortest })
+        Some(Self { usable_until, renewal_due, ..shortest })
     }
 
     fn of(certificate: &Certificate) -> Self {
@@ -148,6 +157,30 @@ mod tests {
             let warning = Validity::new(0, days * DAY).expiry_warning(age * DAY);
             assert_eq!(warning.is_some(), warns, "{age} of {days} days");
         }
+    }
+
+    #[test]
+    fn renewal_is_due_two_weeks_before_the_expiry_unless_the_certificate_is_short_lived() {
+        for (days, due_after) in [(5, 4), (70, 56), (365, 351)] {
+            assert_eq!(Validity::new(0, days * DAY).renewal_due, due_after * DAY, "{days} days");
+        }
+    }
+
+    #[test]
+    fn short_lived_certificate_does_not_hide_that_its_authority_is_due() {
+        let (key, mut root) = (KeyPair::generate().unwrap(), CertificateParams::default());
+        let mut own = root.clone();
+        root.distinguished_name.push(DnType::CommonName, "root");
+        root.not_after = date_time_ymd(2030, 1, 20);
+        own.not_before = date_time_ymd(2030, 1, 10);
+        own.not_after = date_time_ymd(2030, 1, 11);
+        let root = CertifiedIssuer::self_signed(root, &key).unwrap();
+        let chain = own.signed_by(&key, &root).unwrap().pem();
+        let validity = Validity::of_chain(chain.as_bytes(), root.pem().as_bytes()).unwrap();
+        assert_eq!(
+            [validity.until, validity.renewal_due].map(date),
+            ["2030-01-11T00:00:00Z", "2030-01-06T00:00:00Z"]
+        );
     }
 
     #[test]
