@@ -41,7 +41,10 @@ spec:
   podManagementPolicy: Parallel
   selector: {matchLabels: {app: scheduler}}
   template:
-    metadata: {labels: {app: scheduler}}
+    metadata:
+      # The rules in monitoring/alerts.yaml select the pods by the label `quorate`, and group them by their instance.
+      labels: {app: scheduler, quorate: embedded, app.kubernetes.io/instance: scheduler}
+      annotations: {prometheus.io/scrape: "true", prometheus.io/port: "8080", prometheus.io/path: /quorate/metrics}
     spec:
       # Longer than `stop_timeout`, which is 25 seconds from SIGTERM, draining included.
       terminationGracePeriodSeconds: 30

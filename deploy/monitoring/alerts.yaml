@@ -2,9 +2,10 @@
 groups:
   - name: quorate
     rules:
-      # The servers: targets with `quorate` in the name of their job, or with a label that the chart's pods get. Add your own here.
+      # The servers: targets with `quorate` in the name of their job, or with a label from the chart or from embedded.yaml.
+      # Add your own here.
       - record: quorate:up
-        expr: up{job=~".*quorate.*"} or up{app_kubernetes_io_name="quorate"} or up{container="quorate"}
+        expr: up{job=~".*quorate.*"} or up{app_kubernetes_io_name="quorate"} or up{container="quorate"} or up{quorate="embedded"}
       - alert: QuorateNoQuorum
         # A server that does not answer serves nobody.
         expr: max by (namespace, job, app_kubernetes_io_instance) (serving and quorate:up or quorate:up * 0) == 0
@@ -55,7 +56,8 @@ groups:
         labels: {severity: warning}
         annotations: {summary: "Elections repeat."}
       - alert: QuorateLearnerLags
-        expr: learner_lag > 10000 and quorate:up
+        # A server that is being synchronised is far behind too, but that is normal.
+        expr: (learner_lag > 10000 unless ignoring (server) pending_syncs > 0) and ignoring (server) quorate:up
         for: 5m
         labels: {severity: warning}
         annotations: {summary: "A server is far behind the leader."}
@@ -65,10 +67,11 @@ groups:
         labels: {severity: warning}
         annotations: {summary: "The disk is slow, and so are writes."}
       - alert: QuorateDiskAlmostFull
-        expr: free_disk_bytes < 1e9 and quorate:up
+        # A disk of 1 GiB never has 1 GB free, and a healthy server's log can fill most of it.
+        expr: (free_disk_bytes < 1e9 unless free_disk_bytes >= (total_disk_bytes <= 2 * 1024^3) / 10) and quorate:up
         for: 5m
         labels: {severity: warning}
-        annotations: {summary: "Less than 1 GB is free on the disk."}
+        annotations: {summary: "Less than 1 GB is free on the disk, or less than a tenth of a disk of up to 2 GiB."}
       - alert: QuorateSnapshotsFail
         expr: increase(snapshot_error_count[30m]) > 0 and quorate:up
         for: 1m
@@ -80,10 +83,11 @@ groups:
         labels: {severity: warning}
         annotations: {summary: "Clients reach a limit of connections."}
       - alert: QuorateCertificateExpires
-        expr: (certificate_expiry > 0) - time() < 14 * 86400 and quorate:up
+        # Servers before 0.1.7 have no certificate_renewal_due.
+        expr: ((certificate_expiry > 0) - time() < 14 * 86400 unless certificate_renewal_due >= time()) and quorate:up
         for: 1m
         labels: {severity: warning}
-        annotations: {summary: "A certificate expires within 14 days."}
+        annotations: {summary: "A certificate expires within 14 days, and is in the last fifth of its lifetime."}
       - alert: QuorateBackupOld
         expr: time() - (last_backup > 0) > 2 * 86400 and quorate:up
         for: 1m

@@ -1,4 +1,5 @@
-# For `promtool test rules`: a healthy server raises no alert, and one with every fault raises them all.
+# For `promtool test rules`: a healthy server raises no alert, and one with every fault raises them all. These series are made up,
+# to reach the edges of the thresholds. alerts.py tests the rules with the metrics of real servers.
 rule_files: [../../deploy/monitoring/alerts.yaml]
 evaluation_interval: 1m
 tests:
@@ -12,7 +13,7 @@ tests:
       - {series: 'problems{job="quorate"}', values: 0+0x3000}
       - {series: 'configured_members_differ{job="quorate"}', values: 0+0x3000}
       - {series: 'looking_count{job="quorate"}', values: 1+0x3000}
-      - {series: 'learner_lag{job="quorate"}', values: 20+0x3000}
+      - {series: 'learner_lag{job="quorate",server="2"}', values: 20+0x3000}
       - {series: 'fsynctime_sum{job="quorate"}', values: 0+200x3000}
       - {series: 'fsynctime_count{job="quorate"}', values: 0+100x3000}
       - {series: 'free_disk_bytes{job="quorate"}', values: 5e9+0x3000}
@@ -36,7 +37,7 @@ tests:
       - {series: 'problems{job="quorate"}', values: 1+0x3000}
       - {series: 'configured_members_differ{job="quorate"}', values: 1+0x3000}
       - {series: 'looking_count{job="quorate"}', values: 0+60x3000}
-      - {series: 'learner_lag{job="quorate"}', values: 50000+0x3000}
+      - {series: 'learner_lag{job="quorate",server="2"}', values: 50000+0x3000}
       - {series: 'fsynctime_sum{job="quorate"}', values: 0+50000x3000}
       - {series: 'fsynctime_count{job="quorate"}', values: 0+100x3000}
       - {series: 'free_disk_bytes{job="quorate"}', values: 1e8+0x3000}
@@ -90,3 +91,32 @@ tests:
       - expr: count by (alertname) (ALERTS{alertstate="firing"})
         eval_time: 20m
         exp_samples: [{labels: '{alertname="QuorateNoServers"}', value: 1}]
+  - name: the threshold for a disk is 1 GB, unless the disk is known to have at most 2 GiB
+    interval: 1m
+    input_series:
+      - {series: 'up{job="quorate",pod="small"}', values: 1x10}
+      - {series: 'free_disk_bytes{job="quorate",pod="small"}', values: 215000000x10}
+      - {series: 'total_disk_bytes{job="quorate",pod="small"}', values: 2147483648x10}
+      - {series: 'up{job="quorate",pod="small and full"}', values: 1x10}
+      - {series: 'free_disk_bytes{job="quorate",pod="small and full"}', values: 214000000x10}
+      - {series: 'total_disk_bytes{job="quorate",pod="small and full"}', values: 2147483648x10}
+      - {series: 'up{job="quorate",pod="large"}', values: 1x10}
+      - {series: 'free_disk_bytes{job="quorate",pod="large"}', values: 999000000x10}
+      - {series: 'total_disk_bytes{job="quorate",pod="large"}', values: 2147483649x10}
+      - {series: 'up{job="quorate",pod="unknown size"}', values: 1x10}
+      - {series: 'free_disk_bytes{job="quorate",pod="unknown size"}', values: 999000000x10}
+    promql_expr_test:
+      - expr: count by (pod) (ALERTS{alertname="QuorateDiskAlmostFull",alertstate="firing"})
+        eval_time: 10m
+        exp_samples:
+          - {labels: '{pod="small and full"}', value: 1}
+          - {labels: '{pod="large"}', value: 1}
+          - {labels: '{pod="unknown size"}', value: 1}
+  - name: a learner that is being synchronised does not lag
+    interval: 1m
+    input_series:
+      - {series: 'up{job="quorate"}', values: 1x30}
+      - {series: 'learner_lag{job="quorate",server="2"}', values: 50000x30}
+      - {series: 'pending_syncs{job="quorate"}', values: 1x30}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertname="QuorateLearnerLags"}', eval_time: 20m, exp_samples: []}
