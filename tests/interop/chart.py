@@ -146,14 +146,6 @@ def write_always(pods, acknowledged):
                 client.stop()
 
 
-def check_series(metrics):
-    known = set(re.findall(r"^\w+", metrics, re.MULTILINE)) | {"up"}
-    rules = " ".join(re.findall(r"expr: (.*) and quorate:up$", (DEPLOY / "monitoring/alerts.yaml").read_text(), re.MULTILINE))
-    in_rules = set(re.findall(r"\b[a-z][a-z_]*\b(?!\()", rules))
-    in_dashboard = set(re.findall(r"(\w+)\{job", (DEPLOY / "monitoring/dashboard.json").read_text()))
-    assert in_rules and in_dashboard and in_rules | in_dashboard <= known, (in_rules | in_dashboard) - known
-
-
 def check_dockerfile():
     last_stage = (DEPLOY.parent / "Dockerfile").read_text().split("FROM scratch")[1]
     expected = re.sub(r"\n#.*", "", (DEPLOY / "Containerfile").read_text().split("FROM scratch")[1])
@@ -190,7 +182,6 @@ def run():
 
     threading.Thread(target=write_always, args=(pods, acknowledged), daemon=True).start()
     step("first start", "replicas=3")
-    check_series(pods.metrics(3))
     step("rolling restart", "replicas=3,founded=true")
     step("3 to 5", "replicas=5,founded=true")
     step("5 to 3", "replicas=3,founded=true")

@@ -1,10 +1,11 @@
 //! A replica with mutual TLS and twelve shards, which save their work when they move: `tls_service DIR LISTEN ADDRESS SEED…`.
 //!
-//! `tests/interop/service_life.py` runs it. It reads `authority.crt`, `own.crt` and `own.key` from the current directory, and answers
-//! each line of input with one line:
+//! `service_life.py` and `alerts.py` in `tests/interop` run it. It reads `authority.crt`, `own.crt` and `own.key` from the current
+//! directory, and answers each line of input with one line:
 //!
 //! * `shards` returns the number of its shards, if the replica is ready.
 //! * `write` writes a node.
+//! * `metrics` returns its metrics, as a quoted string.
 //! * `renew CHAIN KEY` replaces its certificate with these files.
 //! * `work MILLISECONDS` sets how long each shard needs to save.
 //! * `saved MILLISECONDS` returns how many shards have saved work of that length.
@@ -18,6 +19,7 @@ use quorate::hooks::{ShardEvent, shard_events};
 use quorate::recipes::{Router, Shard, Shards};
 use quorate::service::{BoxError, ServiceHandle, SessionScope, shutdown_signal};
 use quorate::transport::tcp::{Security, TlsConfig};
+use quorate_admin::AdminService;
 use tokio::runtime::Handle;
 
 static WORK_MILLISECONDS: AtomicU64 = AtomicU64::new(0);
@@ -32,11 +34,13 @@ async fn main() -> Result<(), BoxError> {
     let security = Security::MutualTls(certificates("own.crt", "own.key")?);
     let builder =
         Server::builder(dir).listen(listen.parse()?).address(address).seeds(seeds).security(security);
+    let admin = AdminService::new();
+    let builder = builder.monitor(admin.monitor());
     let (service, runtime) = (ServiceHandle::new(), Handle::current());
     let handle = service.clone();
     std::thread::spawn(move || {
         for line in io::stdin().lines().map_while(Result::ok) {
-            match runtime.block_on(answer(&handle, &line)) {
+            match runtime.block_on(answer(&handle, &admin, &line)) {
                 Ok(answer) => println!("{answer}"),
                 Err(error) => println!("error: {error}"),
             }
@@ -63,9 +67,14 @@ async fn save_before_moving(shard: Shard) -> Result<(), BoxError> {
     Ok(())
 }
 
-async fn answer(service: &ServiceHandle<Router>, line: &str) -> Result<String, BoxError> {
+async fn answer(
+    service: &ServiceHandle<Router>,
+    admin: &AdminService,
+    line: &str,
+) -> Result<String, BoxError> {
     match line.split(' ').collect::<Vec<_>>().as_slice() {
         ["shards"] => return Ok(count_shards(service).await?.to_string()),
+        ["metrics"] => return Ok(format!("{:?}", admin.metrics().await?)),
         ["write"] => _ = service.client()?.put("/written", "").await?,
         ["renew", chain, key] => service.replace_certificates(&certificates(chain, key)?)?,
         ["work", work] => WORK_MILLISECONDS.store(work.parse()?, Ordering::Relaxed),
