@@ -64,6 +64,9 @@ impl Driver {
     /// Returns why the server accepts no clients. While its attempts to lead or to join keep failing, the reason is that failure.
     pub(super) fn why_not_serving(&self, now: Now) -> Option<NotServing> {
         let reason = self.peer.why_not_serving(now.time)?;
+        if matches!(reason, NotServing::AwaitsDisk) && self.calls.slow(now.time).is_some() {
+            return Some(reason);
+        }
         let is_stalled = reason.is_attempt() && self.outage.as_ref().is_some_and(Outage::is_stalled);
         Some(if is_stalled { self.peer.why_attempts_fail() } else { reason })
     }
