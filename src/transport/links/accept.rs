@@ -9,7 +9,7 @@ use futures::StreamExt as _;
 use parking_lot::Mutex;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::task::{AbortHandle, JoinSet};
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::calls::Answerer;
 use super::frames::Stream;
@@ -31,6 +31,9 @@ const DRAIN_LEN: u64 = 4096;
 
 /// How many failed TLS handshakes are remembered, so that their repetitions are not logged.
 const MAX_TLS_FAILURES: usize = 256;
+
+/// How long a failure is remembered. Its cause may be repaired, and return months later.
+const TLS_FAILURE_MEMORY: Duration = Duration::from_secs(3_600);
 
 /// Where connections come from, and who takes them.
 pub(super) struct Listener {
@@ -55,7 +58,7 @@ pub(super) struct Acceptor {
     /// The last logged reason for refusing a server. A refused server keeps trying, so the same reason is not logged again.
     last_problem: Option<String>,
     /// The host and the reason of each logged TLS failure, the oldest first. Several servers can fail for different reasons in turn.
-    tls_failures: VecDeque<(String, String)>,
+    tls_failures: VecDeque<((String, String), Instant)>,
 }
 
 /// A connection after a successful handshake.
@@ -152,18 +155,19 @@ impl Acceptor {
         self.last_problem = problem.or(self.last_problem.take());
     }
 
-    /// Returns whether a TLS handshake with this host has failed for the same reason before. Remembers the failure otherwise.
+    /// Returns whether a TLS handshake with this host has failed for the same reason recently. Remembers the failure otherwise.
     fn is_repeated_tls_failure(&mut self, address: &str, error: &LinkError) -> bool {
         let LinkError::Tls(reason) = error else { return false };
         let host = address.rsplit_once(':').map_or(address, |(host, _port)| host);
         let failure = (host.to_owned(), reason.clone());
-        if self.tls_failures.contains(&failure) {
+        self.tls_failures.retain(|(_, logged)| logged.elapsed() < TLS_FAILURE_MEMORY);
+        if self.tls_failures.iter().any(|(known, _)| *known == failure) {
             return true;
         }
         if self.tls_failures.len() == MAX_TLS_FAILURES {
             self.tls_failures.pop_front();
         }
-        self.tls_failures.push_back(failure);
+        self.tls_failures.push_back((failure, Instant::now()));
         false
     }
 }
