@@ -42,8 +42,9 @@ spec:
   selector: {matchLabels: {app: scheduler}}
   template:
     metadata:
-      # The rules in monitoring/alerts.yaml select the pods by the label `quorate`, and group them by their instance.
-      labels: {app: scheduler, quorate: embedded, app.kubernetes.io/instance: scheduler}
+      # The rules in monitoring/alerts.yaml select the pods by the label `quorate`. If several ensembles share a namespace, give each
+      # its own label `app.kubernetes.io/instance` from the start.
+      labels: {app: scheduler, quorate: embedded}
       annotations: {prometheus.io/scrape: "true", prometheus.io/port: "8080", prometheus.io/path: /quorate/metrics}
     spec:
       # Longer than `stop_timeout`, which is 25 seconds from SIGTERM, draining included.

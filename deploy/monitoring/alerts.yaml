@@ -68,7 +68,7 @@ groups:
         annotations: {summary: "The disk is slow, and so are writes."}
       - alert: QuorateDiskAlmostFull
         # A disk of 1 GiB never has 1 GB free, and a healthy server's log can fill most of it.
-        expr: (free_disk_bytes < 1e9 unless free_disk_bytes >= (total_disk_bytes <= 2 * 1024^3) / 10) and quorate:up
+        expr: (free_disk_bytes < 1e9 unless free_disk_bytes > (total_disk_bytes <= 2 * 1024^3) / 10) and quorate:up
         for: 5m
         labels: {severity: warning}
         annotations: {summary: "Less than 1 GB is free on the disk, or less than a tenth of a disk of up to 2 GiB."}
