@@ -230,7 +230,9 @@ impl Running {
     fn request_voters(&mut self, voters: VoterList) {
         let has_weight = voters.iter().any(|voter| voter.weight > 0);
         let zab = self.protocol.zab();
-        let may_change = zab.is_established() && zab.membership().previous.is_none();
+        // A waiting request can also be replaced while the leader is between two epochs.
+        let may_change =
+            self.voter_request.is_some() || (zab.is_established() && zab.membership().previous.is_none());
         if may_change && has_weight && self.are_members(&voters) {
             self.voter_request = Some(VoterRequest::new(voters, self.now.time, self.sync_timeout));
             self.start_voter_change();
