@@ -15,7 +15,7 @@
 //!    history, and neither votes nor bids meanwhile (`Stable::may_have_lost_data`).
 //! 2. Once B is synced, the leader starts its next epoch ([`admit_disks`](Leader::admit_disks)) with the new id in the membership
 //!    ([`record_disks`](Leader::record_disks)). A quorum *without* B must establish that epoch.
-//! 3. Only then does B count. So before any commit depends on the new disk, a quorum of the other voters has stored its record.
+//! 3. Only then does an established leader count B. So before any commit depends on the new disk, a quorum of the other voters has stored its record.
 //!
 //! If the old disk returns after that, each quorum with B also contains one of those other voters. Either that voter leads, or the
 //! leader's history is at least as recent as that voter's. So a leader other than B has the record, and treats the old disk as in step 1.
@@ -30,10 +30,11 @@
 //! * *Data that the recorded disk has replaced.* It was last synchronised before the epoch `since`, so the epoch of its history is
 //!   lower. It may be missing entries that the recorded disk has acknowledged, and must not count.
 //! * *Data that has replaced the recorded disk.* A leader of the epoch `since` or a later one has synchronised it, so the epoch of its
-//!   history is at least `since`. That leader had every committed entry, including those that the recorded disk helped to commit.
+//!   history is at least `since`. That leader had every entry that was committed by then, including those that the recorded disk helped
+//!   to commit. The last section has the case that the recorded disk returns and commits more.
 //!
-//! So the different id is harmless if `since <= history_epoch`. It is also harmless if nothing was ever committed, because then B had
-//! nothing to lose. A leader knows that if every quorum includes it and its own history is empty.
+//! So the different id is harmless (`is_harmless`) if `since` is at most the `history_epoch` in B's `Join`. It is also harmless if nothing
+//! was ever committed, because then B had nothing to lose. A leader knows that if every quorum includes it and its own history is empty.
 //!
 //! [`is_disk_known`] adds two conditions. B must not report a possible loss, because an interrupted synchronisation also raises the
 //! epoch of its history. And the leader must not be established yet: a bid records the id in the epoch that it starts, so a quorum stores
