@@ -11,7 +11,10 @@ cd "$(dirname "$0")/.."
 source scripts/releases.sh
 
 # Each test has its reason in a comment above it.
-excused=()
+excused=(
+    # It compares the metrics with the manual of the release, so it fails for every new metric.
+    reference::every_metric_is_listed_with_its_type_and_meaning
+)
 
 programs=(tests/{library,simulation} benches/trio crates/admin/tests server/tests examples docs README.md PACKAGE.md)
 tree=target/last-release
