@@ -25,7 +25,7 @@ impl FrozenWarning {
 
     /// Warns once if the session has ended, unless the client was closed deliberately. Call this at each use of the copy.
     pub(crate) fn check(&self) {
-        if self.session.ended().is_some_and(|error| error != ClientError::Closed)
+        if self.session.ended().is_some_and(|error| *error != ClientError::Closed)
             && !self.is_logged.swap(true, Ordering::Relaxed)
         {
             tracing::warn!(

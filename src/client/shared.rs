@@ -1,7 +1,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::future::Future;
 use std::pin::Pin;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll, Waker};
 
 use parking_lot::{Mutex, MutexGuard};
@@ -21,7 +21,11 @@ use crate::types::{Password, SessionId, Time, Zxid};
 
 /// State that the handles of a client share with its driver: the window of calls, and the state of the session.
 #[derive(Debug)]
-pub(super) struct Shared(Mutex<SharedState>);
+pub(super) struct Shared {
+    inner: Mutex<SharedState>,
+    /// The error of all calls, once the session has ended. It is set under the lock, but each read of a cached value checks it without.
+    ended: OnceLock<ClientError>,
+}
 
 #[derive(Debug)]
 struct SharedState {
@@ -29,7 +33,6 @@ struct SharedState {
     releases: Releases,
     next_number: u64,
     abandoned: bool,
-    ended: Option<ClientError>,
     driver: Option<Waker>,
     state: SessionState,
     session: Option<(SessionId, Password)>,
@@ -79,12 +82,11 @@ struct StateListener {
 
 impl Shared {
     pub(super) fn new(window: Load, releases: Releases) -> Self {
-        Self(Mutex::new(SharedState {
+        let inner = Mutex::new(SharedState {
             window: CallWindow::new(window),
             releases,
             next_number: 0,
             abandoned: false,
-            ended: None,
             driver: None,
             state: SessionState::Connecting,
             session: None,
@@ -96,13 +98,14 @@ impl Shared {
             direct: None,
             direct_budget: Budget::new(0),
             direct_since: None,
-        }))
+        });
+        Self { inner, ended: OnceLock::new() }
     }
 
     /// Issues a call; calls are executed in the order of issue. Returns the call's id, for [`withdraw`](Self::withdraw).
     pub(super) fn issue(&self, call: QueuedCall) -> Result<u64, ClientError> {
-        let mut inner = self.0.lock();
-        if let Some(error) = &inner.ended {
+        let mut inner = self.inner.lock();
+        if let Some(error) = self.ended.get() {
             return Err(error.clone());
         }
         let number = inner.window.issue(call);
@@ -116,7 +119,7 @@ impl Shared {
     /// event is under way, or after the lease has ended. Only a local read may overtake an earlier call, or the deletion of a dropped node.
     pub(super) fn read_directly(&self, clock: &dyn Clock, request: &Request) -> Option<DirectRead> {
         let is_local = matches!(request, Request::Read { level: ReadLevel::Local, .. });
-        let inner = self.0.lock();
+        let inner = self.inner.lock();
         let is_first = inner.window.is_empty() && inner.releases.is_empty();
         let is_allowed = (is_first || is_local) && !inner.direct_budget.is_spent();
         let (access, valid_until) =
@@ -128,7 +131,7 @@ impl Shared {
             return None;
         }
         let (Reply { zxid, result, .. }, work) = access.reader.read(access.events, request)?;
-        let mut inner = self.0.lock();
+        let mut inner = self.inner.lock();
         // If the connection was lost meanwhile, the next server may have accepted the client with an older zxid.
         inner.direct.as_ref().filter(|current| current.reader == access.reader)?;
         inner.direct_budget.spend(work);
@@ -139,12 +142,12 @@ impl Shared {
     }
 
     pub(super) fn set_direct(&self, direct: Option<DirectAccess>) {
-        self.0.lock().direct = direct;
+        self.inner.lock().direct = direct;
     }
 
     /// Withdraws a call whose caller has stopped waiting. It is never sent if it has not entered the window yet.
     pub(super) fn withdraw(&self, number: u64) {
-        let mut inner = self.0.lock();
+        let mut inner = self.inner.lock();
         let call = inner.window.withdraw(number);
         // Wake the driver: if all handles were dropped, this call may have been the last reason to keep the session
         // open.
@@ -157,13 +160,13 @@ impl Shared {
 
     /// Returns a new id, unique within this client.
     pub(super) fn unused_number(&self) -> u64 {
-        let mut inner = self.0.lock();
+        let mut inner = self.inner.lock();
         inner.next_number += 1;
         inner.next_number
     }
 
     pub(super) fn abandon(&self) {
-        let mut inner = self.0.lock();
+        let mut inner = self.inner.lock();
         inner.abandoned = true;
         let driver = inner.driver.take();
         drop(inner);
@@ -176,28 +179,28 @@ impl Shared {
     }
 
     pub(super) fn state(&self) -> SessionState {
-        self.0.lock().state
+        self.inner.lock().state
     }
 
     /// Returns the error of all calls, once the session has ended.
-    pub(super) fn ended(&self) -> Option<ClientError> {
-        self.0.lock().ended.clone()
+    pub(super) fn ended(&self) -> Option<&ClientError> {
+        self.ended.get()
     }
 
     pub(super) fn session(&self) -> Option<(SessionId, Password)> {
-        self.0.lock().session
+        self.inner.lock().session
     }
 
     pub(super) fn last_seen(&self) -> Zxid {
-        self.0.lock().last_seen
+        self.inner.lock().last_seen
     }
 
     pub(super) fn valid_until(&self) -> Option<Time> {
-        self.0.lock().valid_until
+        self.inner.lock().valid_until
     }
 
     pub(super) fn set_valid_until(&self, valid_until: Option<Time>) {
-        let mut inner = self.0.lock();
+        let mut inner = self.inner.lock();
         let before = std::mem::replace(&mut inner.valid_until, valid_until);
         let (state, listeners) = (inner.state, inner.listeners.clone());
         drop(inner);
@@ -219,7 +222,7 @@ impl Shared {
 
     fn listen(&self, follows_validity: bool) -> SessionStates {
         let mailbox = Mailbox::new(STATES_CAPACITY);
-        let mut inner = self.0.lock();
+        let mut inner = self.inner.lock();
         if inner.state.is_final() {
             mailbox.push(inner.state, |latest| latest);
             mailbox.close();
@@ -232,7 +235,7 @@ impl Shared {
 
     /// Takes the new work, and registers the driver to be woken when there is more.
     pub(super) fn take_work(&self, context: &mut Context<'_>) -> DriverWork {
-        let mut inner = self.0.lock();
+        let mut inner = self.inner.lock();
         inner.driver = Some(context.waker().clone());
         (inner.direct_budget, inner.direct_since) = (Budget::new(DIRECT_READ_WORK), None);
         DriverWork {
@@ -244,13 +247,13 @@ impl Shared {
     /// Frees the window space of calls that were answered, and records the largest zxid that the driver has seen. Call this before
     /// a caller gets its answer, so that its next read can be a direct one.
     pub(super) fn record_answered(&self, answered: Load, zxid: Zxid) {
-        let mut inner = self.0.lock();
+        let mut inner = self.inner.lock();
         inner.window.free(answered);
         inner.last_seen = inner.last_seen.max(zxid);
     }
 
     pub(super) fn set_state(&self, state: SessionState, session: Option<(SessionId, Password)>) {
-        let mut inner = self.0.lock();
+        let mut inner = self.inner.lock();
         inner.session = session.or(inner.session);
         Self::change_state(inner, state);
     }
@@ -279,8 +282,8 @@ impl Shared {
         state: SessionState,
         error: ClientError,
     ) -> impl Iterator<Item = QueuedCall> + use<> {
-        let mut inner = self.0.lock();
-        inner.ended.get_or_insert(error);
+        let mut inner = self.inner.lock();
+        self.ended.get_or_init(|| error);
         (inner.valid_until, inner.direct) = (Some(Time::ZERO), None);
         let late = inner.window.take_all();
         // Under the same lock, so that a caller who gets the error also sees the final state.
@@ -301,8 +304,8 @@ impl Future for WaitConnected {
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
         let shared = Arc::clone(&self.shared);
-        let mut inner = shared.0.lock();
-        if let Some(error) = &inner.ended {
+        let mut inner = shared.inner.lock();
+        if let Some(error) = shared.ended.get() {
             return Poll::Ready(Err(error.clone()));
         }
         if let (SessionState::Connected, Some((session, _))) = (inner.state, inner.session) {
@@ -321,7 +324,7 @@ impl Drop for WaitConnected {
     fn drop(&mut self) {
         if let Some(number) = self.number {
             // The waker must be dropped outside of the lock: it may own a task that owns a client handle.
-            let waker = self.shared.0.lock().connecting.remove(&number);
+            let waker = self.shared.inner.lock().connecting.remove(&number);
             drop(waker);
         }
     }
