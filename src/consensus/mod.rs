@@ -11,7 +11,7 @@
 // | `view` | what `founding` and `health` may know about their server |
 // | `persist_queue` | batches the writes to the log |
 // | `acknowledged` | the record by which a leader recognises an older disk image |
-// | `voter_request` | when a `Consensus` starts a requested change of the voters |
+// | `voter_request` | when a `Consensus` starts a requested membership change |
 // | `loading`, `running`, `snapshots` | a `Consensus` while it reads its storage, and afterwards |
 
 mod acknowledged;

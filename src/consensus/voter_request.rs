@@ -1,6 +1,6 @@
 //! A [`ChangeVoters`](super::ConsensusInput::ChangeVoters) that the leader has not started yet.
 //!
-//! A change of the voters starts an epoch. Writes wait until a quorum of the new voters has taken part in it, and each learner that is
+//! A membership change starts an epoch. Writes wait until a quorum of the new voters has taken part in it, and each learner that is
 //! not synced loses its link, so its snapshot starts again. The leader therefore starts the change only once that quorum is synced.
 
 use std::time::Duration;

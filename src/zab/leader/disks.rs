@@ -12,16 +12,16 @@
 //!
 //! 1. B joins with an id that differs from the record. It is [recovering](super::trust): the leader synchronises it, but counts
 //!    neither its promise nor its acknowledgements. B itself reports `may_have_lost_data` until it has stored the leader's whole
-//!    history, and neither votes nor bids meanwhile (`Stable::may_have_lost_data`).
+//!    history, and neither votes nor tries to lead meanwhile (`Stable::may_have_lost_data`).
 //! 2. Once B is synced, the leader starts its next epoch ([`admit_disks`](Leader::admit_disks)) with the new id in the membership
 //!    ([`record_disks`](Leader::record_disks)). A quorum *without* B must establish that epoch.
 //! 3. Only then does an established leader count B. So before any commit depends on the new disk, a quorum of the other voters has stored its record.
 //!
 //! If the old disk returns after that, each quorum with B also contains one of those other voters. Either that voter leads, or the
 //! leader's history is at least as recent as that voter's. So a leader other than B has the record, and treats the old disk as in step 1.
-//! If B bids, that voter refuses to follow it (`Stable::is_replaced`).
+//! If B tries to lead, that voter refuses to follow it (`Stable::is_replaced`).
 //!
-//! # When a bid accepts an unrecorded id
+//! # When a prospective leader accepts an unrecorded id
 //!
 //! The leader may fail between steps 1 and 2. B then has the whole history, but the record still names the old disk. If B did not
 //! count, two intact voters of three could not elect a leader. The next leader must therefore distinguish two kinds of data whose id
@@ -37,8 +37,9 @@
 //! was ever committed, because then B had nothing to lose. A leader knows that if every quorum includes it and its own history is empty.
 //!
 //! [`is_disk_known`] adds two conditions. B must not report a possible loss, because an interrupted synchronisation also raises the
-//! epoch of its history. And the leader must not be established yet: a bid records the id in the epoch that it starts, so a quorum stores
-//! the record before anything is committed. An established leader can record the id only with step 2, and has a quorum without B.
+//! epoch of its history. And the leader must not be established yet: a prospective leader records the id in the epoch that it starts, so a
+//! quorum stores the record before anything is committed. An established leader can record the id only with step 2, and has a quorum
+//! without B.
 //!
 //! # Voters without a record
 //!
@@ -50,7 +51,7 @@
 //!
 //! * An older image of the recorded disk has the same id. [`restored_disks`](super::restored_disks) recognises most such images by
 //!   their missing entries.
-//! * Until step 2 is complete, the old disk is still the recorded one, and both disks can count for a bid.
+//! * Until step 2 is complete, the old disk is still the recorded one, and a prospective leader can count either disk.
 //! * A voter that loses its disk before any other server has stored its first record looks like a new server.
 //!
 //! "Lost writes" in `docs/reference/limits.md` describes these risks for operators.
@@ -81,7 +82,7 @@ pub(super) fn is_disk_known(join: &Join, evidence: &Evidence<'_>) -> bool {
     }
     match evidence.recorded {
         Some(known) if known.disk == join.disk => true,
-        // See "When a bid accepts an unrecorded id" above.
+        // See "When a prospective leader accepts an unrecorded id" above.
         Some(known) => {
             let is_harmless = known.since <= join.history_epoch || evidence.is_nothing_committed;
             !join.may_have_lost_data && !evidence.is_established && is_harmless

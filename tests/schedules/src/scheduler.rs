@@ -344,7 +344,10 @@ impl Scheduler<'_> {
     fn change_voters(&mut self) -> Verdict {
         // A change takes effect only if most of the new voters are synced.
         let serving = self.world.servers_where(|server| server.serving.is_some());
-        let Some(server) = self.pick_leader().filter(|_| serving.len() > 1) else { return Ok(()) };
+        let Some(server) = self.pick_leader() else { return Ok(()) };
+        if serving.len() <= 1 {
+            return Ok(());
+        }
         let (count, extra) = (self.random.pick(&[1, 2, 3, 3, 4, 5]), self.random.below(self.servers));
         let chosen = self.random.sample(serving.into_iter().chain([extra]), count);
         let voters = draw_weights(&mut self.random, chosen, self.rates.weights);

@@ -1,4 +1,4 @@
-//! All replicas are restored from snapshots of their volumes, which were taken one after the other.
+//! All replicas are restored from snapshots of their volumes, which were taken at different moments.
 
 use std::time::Duration;
 
