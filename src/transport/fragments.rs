@@ -28,14 +28,17 @@ const MAX_URGENT_LEN: usize = 128 << 10;
 const MAX_KEPT_FRAMES: usize = 256;
 const MAX_KEPT_LEN: usize = 128 << 20;
 
+/// How many of those bytes one sender may use. Two frames of the largest size fit, even in the smallest fragments.
+const MAX_SENDER_LEN: usize = 44 << 20;
+
 /// A transport that splits long frames, for a network whose messages have a maximum length.
 ///
 /// Each fragment is itself a frame. Fragments may be lost, repeated, reordered or damaged. That can lose their frame, but never
 /// gives a wrong one. Nothing is sent again, so the inner transport should queue all fragments of a frame of 16 MiB, and seldom
 /// lose one.
 ///
-/// A receiver keeps up to 256 incomplete frames, of at most 128 MiB together. Above either limit, it drops the stalest frame of the
-/// sender that holds the most, so a flooding sender cannot push another one below an equal share.
+/// A receiver keeps up to 256 incomplete frames, of at most 128 MiB together and 44 MiB per sender. Above a limit, it drops the
+/// frames that have waited longest for their next fragment. A sender that floods it with incomplete frames evicts its own first.
 ///
 /// Short frames pass unchanged, but a server without this wrapper cannot read fragments. So you can add it to a running ensemble,
 /// one server after the other, only while no frame is too long.
@@ -143,25 +146,38 @@ impl Incomplete {
             return (XxHash3_64::oneshot(&whole) == frame.hash).then(|| whole.into());
         }
         self.0.push_back(partial);
-        while self.kept_len() > MAX_KEPT_LEN {
-            self.evict(Partial::kept_len);
-        }
-        if self.0.len() > MAX_KEPT_FRAMES {
-            self.evict(|_| 1);
-        }
+        self.enforce_limits(from);
         None
     }
 
-    /// Drops the stalest frame of the sender whose frames have the largest total `cost`.
-    fn evict(&mut self, cost: impl Fn(&Partial) -> usize) {
-        let mut totals = BTreeMap::<ServerId, usize>::new();
-        for partial in &self.0 {
-            *totals.entry(partial.from).or_default() += cost(partial);
+    /// Drops the stalest frames, after `from` has added a fragment.
+    fn enforce_limits(&mut self, from: ServerId) {
+        while self.of(from).map(Partial::kept_len).sum::<usize>() > MAX_SENDER_LEN {
+            self.drop_stalest(|partial| partial.from == from);
         }
-        let largest = totals.values().max();
-        if let Some(stalest) = self.0.iter().position(|partial| totals.get(&partial.from) == largest) {
+        // A frame that has lost a fragment stays until it is evicted. The sender of a large frame may hold the most bytes, but must
+        // not lose that frame to the dead frames of others.
+        while self.kept_len() > MAX_KEPT_LEN {
+            self.0.pop_front();
+        }
+        if self.0.len() > MAX_KEPT_FRAMES {
+            let mut counts = BTreeMap::<ServerId, usize>::new();
+            for partial in &self.0 {
+                *counts.entry(partial.from).or_default() += 1;
+            }
+            let most = counts.values().max();
+            self.drop_stalest(|partial| counts.get(&partial.from) == most);
+        }
+    }
+
+    fn drop_stalest(&mut self, is_candidate: impl Fn(&Partial) -> bool) {
+        if let Some(stalest) = self.0.iter().position(is_candidate) {
             self.0.remove(stalest);
         }
+    }
+
+    fn of(&self, sender: ServerId) -> impl Iterator<Item = &Partial> {
+        self.0.iter().filter(move |partial| partial.from == sender)
     }
 
     fn kept_len(&self) -> usize {
@@ -269,6 +285,18 @@ mod tests {
                 assert_eq!(incomplete.add(honest, &first), Some(frame));
             }
         }
+    }
+
+    #[test]
+    fn large_frame_arrives_although_dead_frames_of_many_senders_fill_the_memory() {
+        let mut incomplete = Incomplete::default();
+        let dead = split(&vec![0; 8 << 20].into(), Lane::Bulk, 4 << 20).next().unwrap();
+        for from in 1..=32 {
+            assert_eq!(incomplete.add(ServerId::new(from), &dead), None);
+        }
+        let frame = Bytes::from(vec![1; 8 << 20]);
+        let arrived = split(&frame, Lane::Bulk, 1 << 20).find_map(|it| incomplete.add(ServerId::new(0), &it));
+        assert!(arrived == Some(frame));
     }
 
     #[test]
