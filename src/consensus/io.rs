@@ -42,7 +42,7 @@ pub enum ConsensusInput {
     /// weight above 0. The change is safe between any two lists, and takes effect if quorums of both are synced.
     ///
     /// The leader keeps committing until a quorum of the new voters is synced, and only then starts the change. It forgets the request
-    /// if that quorum is not connected after half the [`sync_timeout`](super::ConsensusConfig::sync_timeout), so ask again until
+    /// if that quorum is disconnected for half the [`sync_timeout`](super::ConsensusConfig::sync_timeout), so ask again until
     /// [`voters`](super::Consensus::voters) shows the change. A later request replaces one that is waiting; to cancel that one,
     /// request the current voters.
     ChangeVoters(VoterList),

@@ -241,7 +241,7 @@ impl Running {
 
     /// Passes the requested voters to ZAB once a quorum of them is synced. Returns whether it did.
     fn start_voter_change(&mut self) -> bool {
-        let Some(request) = self.voter_request.take_if(|_| self.protocol.zab().is_established()) else {
+        let Some(mut request) = self.voter_request.take_if(|_| self.protocol.zab().is_established()) else {
             return false;
         };
         if !self.are_members(request.voters()) {
