@@ -281,8 +281,8 @@ impl Zab {
     /// Ends the current role and follows `leader`. A server without a vote observes it.
     ///
     /// The role ends if `leader` answers that it does not lead, so call this only after `leader` has started its bid.
-    /// The successor of a [hand-over](Self::hand_over) is the exception: its learners wait up to the sync timeout for
-    /// its bid.
+    /// The successor of a [hand-over](Self::hand_over) is the exception: once it has answered at all, its learners wait up to the sync
+    /// timeout for its bid.
     pub fn follow(&mut self, now: Time, leader: ServerId) {
         self.end_role(now);
         self.role = RoleState::Learner(Box::new(Learner::new(&mut self.core, leader)));

@@ -93,7 +93,7 @@ impl Deadlines {
         self.awaits_successor = false;
     }
 
-    /// Gives a successor that does not lead yet the sync timeout.
+    /// Gives the sync timeout to a successor that is alive, but has not answered as a leader yet.
     pub(super) fn wait_for_successor(&mut self, core: &Core) {
         self.answer_time = self.answer_time.max(core.config.sync_timeout);
     }

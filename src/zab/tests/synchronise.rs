@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use crate::types::{LogOp, Zxid};
-use crate::zab::{Body, Promise, StepDownReason, SyncMode, ZabEvent};
+use crate::zab::config::Patience;
+use crate::zab::{Body, LinkId, Promise, StepDownReason, SyncMode, ZabEvent, ZabMessage};
 
 use super::disk::Disk;
 use super::net::{Faults, Net, entry, sid, zx};
@@ -371,6 +372,27 @@ fn learner_waits_for_a_successor_that_starts_later() {
     net.until("the learner is synced", |net| net.zab(1).is_synced());
     net.follow(3, 1);
     net.until("S3 gives up", |net| net.server(3).ended == [StepDownReason::LeaderNotLeading]);
+}
+
+#[test]
+fn learner_waits_for_a_successor_whose_answer_to_an_earlier_join_arrives() {
+    let mut net = Net::new(3, 0, 13);
+    net.form(3, &[1, 2]);
+    let now = net.now;
+    assert_eq!(net.zab(3).hand_over(now), Some(sid(2)));
+    net.drain(3);
+    net.until("S1 is notified", |net| net.server(1).ended == [StepDownReason::HandedOver(sid(2))]);
+    net.isolate(2);
+    net.zab(1).set_patience(Patience { round_trip: Duration::ZERO, failures: Some(0) });
+    net.follow(1, 2);
+    let now = net.now;
+    let earlier = LinkId { incarnation: 5, number: 1 };
+    let late = ZabMessage { link: earlier, sequence: 0, body: Body::NotLeading };
+    net.zab(1).handle_message(now, sid(2), late);
+    net.run(Duration::from_millis(700));
+    net.heal();
+    net.lead(2);
+    net.until("the learner is synced", |net| net.zab(1).is_synced());
 }
 
 #[test]
