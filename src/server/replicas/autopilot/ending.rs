@@ -11,7 +11,8 @@ use std::time::Duration;
 
 use super::contacts::Contact;
 use super::core::Core;
-use super::io::{Departure, Output, View};
+use super::intent::{Departure, Intent};
+use super::io::{Output, View};
 use super::report::{List, Membership, Report, voters, votes};
 use crate::server::ReplicaError;
 use crate::types::{ClusterId, ServerId, Time, Zxid};
@@ -69,7 +70,7 @@ enum Need {
 impl Ending {
     pub(super) fn new(core: &mut Core, view: &View, departure: Departure) -> Self {
         report_draining(core, true);
-        announce(core, departure);
+        announce(core, departure.into());
         let voters = voters(&view.members).collect();
         Self {
             departure,
@@ -114,7 +115,7 @@ impl Ending {
         if self.departed_at.is_none() {
             return;
         }
-        let has_left = own.is_leaving && self.has_left(core, own);
+        let has_left = own.intent().is_leaving() && self.has_left(core, own);
         let is_late = self.poll_timeout().is_some_and(|deadline| deadline <= core.now);
         let result = match self.departure {
             Departure::Leave if has_left => Ok(()),
@@ -132,10 +133,11 @@ impl Ending {
             }
             Departure::Stop | Departure::Fail => {
                 // An older leader moves a vote only for a replica that leaves. That replica may return all the same.
-                if !own.is_leaving
+                if !own.intent().is_leaving()
                     && self.leader(core, own, view).is_some_and(|(report, _)| report.is_older())
                 {
-                    announce(core, Departure::Leave);
+                    let has_failed = own.intent().has_failed();
+                    announce(core, if has_failed { Intent::FailByLeaving } else { Intent::StopByLeaving });
                 }
                 return;
             }
@@ -174,13 +176,15 @@ impl Ending {
             let running = others.iter().filter(|member| votes(list, member.server));
             let is_majority = |count| 2 * count > voters(list).count();
             (view.is_serving || is_majority(running.clone().count() + 1))
-                && !is_majority(running.filter(|member| member.stays()).count())
+                && !is_majority(running.filter(|member| member.intent().stays()).count())
         })
     }
 
     /// Returns whether an observer was heard lately that would get this replica's vote. It may be too busy to answer now.
     fn has_taker(&self, core: &Core, own: &Membership, view: &View) -> bool {
-        let takes = |member: &Membership| member.stays() || member.lasts() && !own.has_failed;
+        let takes = |member: &Membership| {
+            member.intent().stays() || member.intent().stays_or_restarts() && !own.intent().has_failed()
+        };
         let mut takers = self.takers.clone();
         // An announcement still holds when another process has taken the address of its sender.
         for member in core.contacts.all().filter_map(|contact| contact.report.member_of(own.cluster)) {
@@ -192,7 +196,7 @@ impl Ending {
             // One that has left may have announced that only to an earlier leader.
             let may_exist = view.members.contains_key(&member.server)
                 || contact.heard_at >= self.began
-                || !member.stays();
+                || !member.intent().stays();
             if may_exist && takes(member) {
                 takers.insert(member.server);
             }
@@ -213,7 +217,7 @@ impl Ending {
         let mut others = core.members(own.cluster).filter(|(contact, _)| contact.heard_at >= since);
         let is_hopeless = !view.is_serving
             && core.now.since(since) >= SEARCH_LIMIT
-            && !others.any(|(_, member)| member.stays() && !votes(&view.members, member.server));
+            && !others.any(|(_, member)| member.intent().stays() && !votes(&view.members, member.server));
         is_released || is_hopeless || self.has_fresh_view && !may_move_votes(core, own, view)
     }
 
@@ -268,11 +272,9 @@ impl Ending {
     }
 }
 
-fn announce(core: &mut Core, departure: Departure) {
+fn announce(core: &mut Core, intent: Intent) {
     if let Some(own) = core.own.membership_mut() {
-        own.is_stopping |= departure != Departure::Leave;
-        own.has_failed |= departure == Departure::Fail;
-        own.is_leaving |= departure == Departure::Leave;
+        own.set_intent(intent);
     }
     core.has_news = true;
     core.search.hurry();

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::awaited::Waiting;
+use super::intent::Departure;
 use super::record::{Identity, Record};
 use super::report::{List, Report};
 use super::rules::Rules;
@@ -78,17 +79,6 @@ pub(crate) enum Output {
     Departed(Result<(), ReplicaError>),
     /// The replica must not take part. Stop it.
     Halt(ReplicaError),
-}
-
-/// How a replica ends.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Departure {
-    /// It hands its vote over, and stays a member.
-    Stop,
-    /// Like `Stop`, but its service has failed. It will probably be started again, which is not known of one that stops.
-    Fail,
-    /// It is removed from the members.
-    Leave,
 }
 
 /// The status of this replica's server.

@@ -162,7 +162,7 @@ impl Leader {
         }
         let is_taker = |server: &ServerId| {
             !votes(members, *server)
-                && known.get(server).map_or(view.present.contains(server), |it| it.member.stays())
+                && known.get(server).map_or(view.present.contains(server), |it| it.member.intent().stays())
         };
         let report = LeaderReport {
             version,
@@ -280,13 +280,15 @@ impl Leader {
         let those = |is: fn(&Membership) -> bool| -> BTreeSet<_> {
             running().filter(|(_, known)| is(known.member)).map(|(server, _)| *server).collect()
         };
-        let (stopping, leaving) = (those(|member| member.is_stopping), those(|member| member.is_leaving));
+        let (stopping, leaving) =
+            (those(|member| member.intent().is_stopping()), those(|member| member.intent().is_leaving()));
         // The last report of a server that has left may be from before it asked to. One that wants to join keeps calling.
         let is_outdated = |known: &Known<'_>| known.heard_at < self.members.1;
         let may_stay = |server, known| {
             view.members.contains_key(server) || rules.may_join.contains_key(server) && !is_outdated(known)
         };
-        let staying = running().filter(|(server, known)| known.member.stays() && may_stay(*server, *known));
+        let staying =
+            running().filter(|(server, known)| known.member.intent().stays() && may_stay(*server, *known));
 
         let absent_for = |limit: Option<Duration>| -> BTreeSet<_> {
             let is_long = |absence: Duration| limit.is_some_and(|limit| absence >= limit);
@@ -306,7 +308,7 @@ impl Leader {
         let is_stable = |(server, since): &(&ServerId, &Time)| {
             replace_after.is_some()
                 && core.now.since(**since) >= STABLE
-                && known.get(server).is_some_and(|it| it.member.stays())
+                && known.get(server).is_some_and(|it| it.member.intent().stays())
         };
         Situation {
             members: view.members.clone(),
@@ -319,7 +321,11 @@ impl Leader {
             leaving,
             yielding,
             overdue,
-            failed: known.iter().filter(|(_, it)| it.member.has_failed).map(|(server, _)| *server).collect(),
+            failed: known
+                .iter()
+                .filter(|(_, it)| it.member.intent().has_failed())
+                .map(|(server, _)| *server)
+                .collect(),
             stable: self.synced.iter().filter(is_stable).map(|(server, _)| *server).collect(),
         }
     }
@@ -334,10 +340,12 @@ impl Leader {
         is_tied: bool,
     ) -> BTreeSet<u64> {
         // While a voter stops that may never return, the observers that have failed stay for its vote.
-        let needs_failed = known
-            .iter()
-            .any(|(server, it)| it.is_recent && !it.member.lasts() && votes(&view.members, *server));
-        let takes = |member: &Membership| member.stays() || needs_failed && member.lasts();
+        let needs_failed = known.iter().any(|(server, it)| {
+            it.is_recent && !it.member.intent().stays_or_restarts() && votes(&view.members, *server)
+        });
+        let takes = |member: &Membership| {
+            member.intent().stays() || needs_failed && member.intent().stays_or_restarts()
+        };
         let goes = |server| known.get(server).is_some_and(|known| !takes(known.member));
         let heard = known.iter().filter(|(_, known)| known.is_recent).map(|(server, _)| server);
         let expected =
@@ -359,8 +367,9 @@ impl Leader {
             let mut lists = [&view.members, next].into_iter().chain(&view.next);
             keeps_vote || !takes(member) && !lists.any(|list| votes(list, member.server))
         };
-        let stopping =
-            known.iter().filter(|(_, known)| known.member.is_stopping && is_released(known.member));
+        let stopping = known
+            .iter()
+            .filter(|(_, known)| known.member.intent().is_stopping() && is_released(known.member));
         stopping.map(|(_, known)| known.report.run).collect()
     }
 }

@@ -18,6 +18,7 @@ mod contacts;
 mod core;
 mod ending;
 mod founding;
+mod intent;
 mod io;
 mod joining;
 mod leader;
@@ -38,7 +39,7 @@ use self::search::Step;
 use crate::types::{SeededRng, Time};
 
 pub(crate) use self::core::Settings;
-pub(crate) use self::io::Departure;
+pub(crate) use self::intent::Departure;
 pub(super) use self::io::{Input, Output, Stored, View};
 pub(super) use self::record::{Identity, Record};
 pub(super) use self::report::{List, Report, to_ensemble, to_list};

@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+use super::intent::Intent;
 use crate::codec;
 use crate::peer::{Ensemble, Member};
 use crate::types::{ClusterId, HostPort, ServerId, ServerLine, Zxid};
@@ -85,15 +86,15 @@ pub(super) struct Membership {
     pub(super) server: ServerId,
     /// `None` unless it is a founder.
     pub(super) founding: Option<Founding>,
-    pub(super) is_leaving: bool,
+    is_leaving: bool,
     #[serde(default)]
-    pub(super) is_stopping: bool,
+    is_stopping: bool,
     /// Whether it has announced its end, but its host still uses the server.
     #[serde(default)]
     pub(super) is_draining: bool,
     /// Whether it stops because its service has failed.
     #[serde(default)]
-    pub(super) has_failed: bool,
+    has_failed: bool,
     /// An older replica counts as serving if it answers.
     #[serde(default = "yes")]
     pub(super) is_serving: bool,
@@ -221,14 +222,22 @@ impl Membership {
         })
     }
 
-    /// Returns whether it neither stops nor leaves.
-    pub(super) const fn stays(&self) -> bool {
-        !self.is_leaving && !self.is_stopping
+    /// Decodes the three flags, which successive releases have added.
+    pub(super) const fn intent(&self) -> Intent {
+        match (self.is_stopping, self.has_failed, self.is_leaving) {
+            (false, _, false) => Intent::Stay,
+            (false, _, true) => Intent::Leave,
+            (true, false, false) => Intent::Stop,
+            (true, false, true) => Intent::StopByLeaving,
+            (true, true, false) => Intent::Fail,
+            (true, true, true) => Intent::FailByLeaving,
+        }
     }
 
-    /// Returns whether it stays, or will probably return.
-    pub(super) const fn lasts(&self) -> bool {
-        self.stays() || self.has_failed && !self.is_leaving
+    pub(super) const fn set_intent(&mut self, intent: Intent) {
+        self.is_stopping = intent.is_stopping();
+        self.has_failed = intent.has_failed();
+        self.is_leaving = intent.is_leaving();
     }
 
     /// Returns the members, if its ensemble has served. Only then are they stored.
