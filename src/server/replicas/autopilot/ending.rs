@@ -276,7 +276,6 @@ fn announce(core: &mut Core, intent: Intent) {
     if let Some(own) = core.own.membership_mut() {
         own.set_intent(intent);
     }
-    core.has_news = true;
     core.search.hurry();
 }
 
@@ -289,7 +288,7 @@ fn report_draining(core: &mut Core, is_draining: bool) {
 /// Returns whether another replica drains. The last one to finish may end without a further report, so it must keep answering.
 fn hears_draining_replica(core: &Core, cluster: ClusterId) -> bool {
     core.members(cluster).any(|(contact, member)| {
-        member.is_draining && contact.is_recent(core.now) && !core.has_missed(contact)
+        member.is_draining && contact.is_recent(core.now) && !core.search.has_missed(contact.report.run)
     })
 }
 

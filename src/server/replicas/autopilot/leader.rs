@@ -48,6 +48,8 @@ pub(super) struct Leader {
     cluster: ClusterId,
     server: ServerId,
     request: Option<Request>,
+    /// Whether a report has changed, or a write has succeeded, since the last read.
+    has_news: bool,
     /// The refusal that was logged last, unless a write has succeeded since.
     refusal: Option<ErrorCode>,
     /// The ids of the new replicas that are waiting, by disk. They are in the stored rules.
@@ -91,6 +93,7 @@ impl Leader {
             cluster,
             server,
             request: None,
+            has_news: false,
             refusal: None,
             admitted: BTreeMap::new(),
             absences,
@@ -112,6 +115,14 @@ impl Leader {
         self.absences.into_iter().map(|(server, absence)| (server, absence.min(longest))).collect()
     }
 
+    pub(super) const fn handle_news(&mut self) {
+        self.has_news = true;
+    }
+
+    pub(super) const fn has_news(&self) -> bool {
+        self.has_news
+    }
+
     pub(super) fn handle_view(&mut self, core: &mut Core, view: &View) {
         let elapsed = core.now.since(std::mem::replace(&mut self.last_view, core.now)).min(MAX_GAP);
         let absence =
@@ -128,7 +139,7 @@ impl Leader {
             core.emit(Output::AbandonRequest);
         }
         if self.request.is_none() {
-            core.has_news = false;
+            self.has_news = false;
             self.request = Some(Request::Read);
             core.emit(Output::Read);
         }
@@ -198,7 +209,7 @@ impl Leader {
             self.admitted = admitted;
         }
         self.refusal = None;
-        core.has_news = true;
+        self.has_news = true;
     }
 
     /// Logs a refusal once, although the write is repeated at each view.

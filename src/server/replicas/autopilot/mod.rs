@@ -69,9 +69,17 @@ impl Autopilot {
         let core = &mut self.core;
         core.now = now;
         match (input, &mut self.stage) {
-            (Input::Called(report), _) => core.handle_call(*report),
+            (Input::Called(report), stage) => {
+                if core.handle_call(*report) {
+                    stage.handle_news();
+                }
+            }
             (Input::Resolved(name, found), _) => core.search.handle_resolved(&name, found),
-            (Input::Answered(target, answer), _) => core.handle_answer(&target, answer),
+            (Input::Answered(target, answer), stage) => {
+                if core.handle_answer(&target, answer) {
+                    stage.handle_news();
+                }
+            }
             (Input::Persisted, Stage::Joining(joining)) => joining.handle_persisted(core),
             (Input::Observed(view), Stage::Member(member)) => member.handle_view(core, *view),
             (Input::Read(stored), Stage::Member(member)) => member.handle_stored(core, stored),
@@ -139,5 +147,13 @@ impl Autopilot {
             member.advance(core);
         }
         core.search.handle_timeout(core.now);
+    }
+}
+
+impl Stage {
+    fn handle_news(&mut self) {
+        if let Self::Member(member) = self {
+            member.handle_news();
+        }
     }
 }
