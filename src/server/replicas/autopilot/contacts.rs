@@ -110,7 +110,7 @@ impl Contacts {
             contact.seed_at.is_some()
                 && contact.report.membership().is_some_and(|it| it.stored_list().is_some())
         };
-        let candidates = || self.all().filter(|contact| !contact.report.has_other_name(own));
+        let candidates = || self.all().filter(|contact| !contact.report.has_other_name(own.name.as_ref()));
         let own_ensembles: BTreeSet<_> =
             candidates().filter(is_established).filter_map(Contact::cluster).collect();
         let is_allowed = |cluster| own_ensembles.is_empty() || own_ensembles.contains(&cluster);

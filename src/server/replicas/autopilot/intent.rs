@@ -11,6 +11,14 @@ pub(crate) enum Departure {
     Leave,
 }
 
+/// What a member reports about its exit.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(super) struct Announcement {
+    pub(super) intent: Intent,
+    /// Whether it is going to exit, but its application still uses the server.
+    pub(super) is_draining: bool,
+}
+
 /// Whether and how a member is going to exit. A process never returns to `Stay`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(super) enum Intent {

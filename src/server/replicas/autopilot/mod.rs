@@ -6,17 +6,17 @@
 //! | `report`, `record`, `rules` | what replicas send each other, keep in their directories, and keep in the tree |
 //! | `search`, `contacts` | the calls to other replicas, and what is known from them |
 //! | `joining`, `founding` | a replica without an id, and the rule by which it gets one |
-//! | `member`, `pace`, `ending` | a replica whose server runs, its calls without a leader, and its last seconds |
+//! | `member`, `pace`, `shutdown` | a replica whose server runs, its calls without a leader, and its last seconds |
 //! | `leader`, `plan` | the leader's changes of the members |
 //! | `awaited` | what a replica waits for, and the advice for its operator |
 //!
 //! None of this decides who is elected or what is committed. That is left to ZAB and to the change of members. So once an ensemble
 //! exists, a wrong report or plan can cost time, but no write.
 
+mod attendance;
 mod awaited;
 mod contacts;
 mod core;
-mod ending;
 mod founding;
 mod intent;
 mod io;
@@ -25,16 +25,24 @@ mod leader;
 mod member;
 mod pace;
 mod plan;
+mod promotion;
+mod readiness;
 mod record;
+mod release;
+mod removal;
 mod report;
+mod roster;
 mod rules;
 mod search;
+mod shutdown;
+mod status;
 #[cfg(test)]
 mod tests;
 
 use self::core::Core;
 use self::joining::Joining;
 use self::member::Member;
+use self::report::Standing;
 use self::search::Step;
 use crate::types::{SeededRng, Time};
 
@@ -68,29 +76,23 @@ impl Autopilot {
     pub(super) fn handle_input(&mut self, now: Time, input: Input) {
         let core = &mut self.core;
         core.now = now;
+        let mut is_news = false;
         match (input, &mut self.stage) {
-            (Input::Called(report), stage) => {
-                if core.handle_call(*report) {
-                    stage.handle_news();
-                }
-            }
+            (Input::Called(report), _) => is_news = core.handle_call(*report),
             (Input::Resolved(name, found), _) => core.search.handle_resolved(&name, found),
-            (Input::Answered(target, answer), stage) => {
-                if core.handle_answer(&target, answer) {
-                    stage.handle_news();
-                }
-            }
+            (Input::Answered(target, answer), _) => is_news = core.handle_answer(&target, answer),
             (Input::Persisted, Stage::Joining(joining)) => joining.handle_persisted(core),
             (Input::Observed(view), Stage::Member(member)) => member.handle_view(core, *view),
             (Input::Read(stored), Stage::Member(member)) => member.handle_stored(core, stored),
             (Input::Written(result), Stage::Member(member)) => member.handle_written(core, result),
             (Input::HostHangs, Stage::Member(member)) => member.handle_hung_host(core),
-            (Input::Announce(departure), Stage::Member(member)) => _ = member.announce(core, departure),
-            (Input::Depart(departure), Stage::Member(member)) => {
-                member.announce(core, departure).depart(core)
-            }
+            (Input::Announce(departure), Stage::Member(member)) => member.handle_announce(core, departure),
+            (Input::Depart(departure), Stage::Member(member)) => member.handle_depart(core, departure),
             // The other inputs answer outputs that this stage does not have.
             _ => {}
+        }
+        if is_news && let Stage::Member(member) = &mut self.stage {
+            member.handle_news();
         }
         self.advance();
     }
@@ -104,15 +106,15 @@ impl Autopilot {
     /// Returns the next thing to do. Call it until it returns `None`.
     #[must_use]
     pub(super) fn poll_output(&mut self) -> Option<Output> {
-        let core = &mut self.core;
-        core.outputs.pop_front().or_else(|| {
-            Some(match core.search.poll()? {
-                Step::Resolve(name) => Output::Resolve(name),
-                Step::Call(target) => {
-                    let question = Box::new(core.report(target.is_seed));
-                    Output::Call(target, question)
-                }
-            })
+        if let Some(output) = self.core.outputs.pop_front() {
+            return Some(output);
+        }
+        Some(match self.core.search.poll()? {
+            Step::Resolve(name) => Output::Resolve(name),
+            Step::Call(target) => {
+                let question = Box::new(self.report(target.is_seed));
+                Output::Call(target, question)
+            }
         })
     }
 
@@ -128,7 +130,16 @@ impl Autopilot {
 
     /// Returns the answer to an [`Input::Called`].
     pub(super) fn answer(&mut self) -> Report {
-        self.core.report(false)
+        self.report(false)
+    }
+
+    /// Builds the report to send now.
+    fn report(&mut self, is_led_by_seed: bool) -> Report {
+        let mut report = self.core.report(is_led_by_seed);
+        if let Stage::Member(member) = &self.stage {
+            report.standing = Standing::Member(member.to_membership());
+        }
+        report
     }
 
     fn advance(&mut self) {
@@ -147,13 +158,5 @@ impl Autopilot {
             member.advance(core);
         }
         core.search.handle_timeout(core.now);
-    }
-}
-
-impl Stage {
-    fn handle_news(&mut self) {
-        if let Self::Member(member) = self {
-            member.handle_news();
-        }
     }
 }

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use super::intent::Intent;
+use super::intent::{Announcement, Intent};
 use crate::codec;
 use crate::peer::{Ensemble, Member};
 use crate::types::{ClusterId, HostPort, ServerId, ServerLine, Zxid};
@@ -91,7 +91,7 @@ pub(super) struct Membership {
     is_stopping: bool,
     /// Whether it has announced its end, but its host still uses the server.
     #[serde(default)]
-    pub(super) is_draining: bool,
+    is_draining: bool,
     /// Whether it stops because its service has failed.
     #[serde(default)]
     has_failed: bool,
@@ -124,9 +124,9 @@ pub(super) struct LeaderReport {
     /// The runs of the stopping replicas that need not wait any longer.
     #[serde(default)]
     pub(super) released: BTreeSet<u64>,
-    /// The observers that could take a vote, if they were synced. Only the leader hears them regularly.
-    #[serde(default)]
-    pub(super) takers: BTreeSet<ServerId>,
+    /// The observers that could be promoted once they are synced. Only the leader hears from them regularly.
+    #[serde(default, rename = "takers")]
+    pub(super) promotable: BTreeSet<ServerId>,
     /// The members that were started with another number of voters, if that has lasted.
     #[serde(default)]
     pub(super) differing: Vec<ServerId>,
@@ -164,10 +164,6 @@ impl Report {
         HostPort::parse(&report.replica.address).map(|_| report)
     }
 
-    pub(super) fn membership_mut(&mut self) -> Option<&mut Membership> {
-        if let Standing::Member(membership) = &mut self.standing { Some(membership) } else { None }
-    }
-
     pub(super) fn membership(&self) -> Option<&Membership> {
         if let Standing::Member(membership) = &self.standing { Some(membership) } else { None }
     }
@@ -192,9 +188,9 @@ impl Report {
         self.is_checked && self.membership().is_none() && !is_founder && has_chosen
     }
 
-    /// Returns whether both have a name, and the names differ.
-    pub(super) fn has_other_name(&self, other: &Self) -> bool {
-        self.name.as_ref().zip(other.name.as_ref()).is_some_and(|(one, other)| one != other)
+    /// Returns whether both this report and the caller have an ensemble name, and the names differ.
+    pub(super) fn has_other_name(&self, name: Option<&String>) -> bool {
+        self.name.as_ref().zip(name).is_some_and(|(one, other)| one != other)
     }
 
     /// Returns whether another replica could act otherwise on this report than on the `earlier` one.
@@ -222,22 +218,24 @@ impl Membership {
         })
     }
 
-    /// Decodes the three flags, which successive releases have added.
-    pub(super) const fn intent(&self) -> Intent {
-        match (self.is_stopping, self.has_failed, self.is_leaving) {
+    /// Decodes the four flags, which successive releases have added.
+    pub(super) const fn announcement(&self) -> Announcement {
+        let intent = match (self.is_stopping, self.has_failed, self.is_leaving) {
             (false, _, false) => Intent::Stay,
             (false, _, true) => Intent::Leave,
             (true, false, false) => Intent::Stop,
             (true, false, true) => Intent::StopByLeaving,
             (true, true, false) => Intent::Fail,
             (true, true, true) => Intent::FailByLeaving,
-        }
+        };
+        Announcement { intent, is_draining: self.is_draining }
     }
 
-    pub(super) const fn set_intent(&mut self, intent: Intent) {
+    pub(super) const fn announce(&mut self, Announcement { intent, is_draining }: Announcement) {
         self.is_stopping = intent.is_stopping();
         self.has_failed = intent.has_failed();
         self.is_leaving = intent.is_leaving();
+        self.is_draining = is_draining;
     }
 
     /// Returns the members, if its ensemble has served. Only then are they stored.

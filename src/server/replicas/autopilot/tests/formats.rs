@@ -27,7 +27,12 @@ fn report_of_an_older_leader_is_understood_and_keeps_its_fields() {
     });
     let report: Report = serde_json::from_str(&old.to_string()).unwrap();
     let member = report.member_of(ClusterId::new(9)).unwrap();
-    assert!(report.is_older() && report.is_led_by_seed && member.is_serving && member.intent().stays());
+    assert!(
+        report.is_older()
+            && report.is_led_by_seed
+            && member.is_serving
+            && member.announcement().intent.stays()
+    );
     let removed = (1..=4).map(|id| member.leading.as_ref().unwrap().has_removed(ServerId::new(id)));
     assert_eq!(Vec::from_iter(removed), [false, true, false, false]);
     assert_includes(&serde_json::to_value(&report).unwrap(), &old);
