@@ -4,13 +4,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use super::core::Settings;
 use super::intent::Intent;
 use super::io::View;
 use super::plan::Situation;
 use super::report::List;
 use super::roster::{Heard, Roster, Row};
 use super::rules::Rules;
+use super::settings::Settings;
 use crate::types::{ServerId, Time};
 
 /// How long a voter may be absent before the leader promotes an observer in its place.

@@ -83,7 +83,8 @@ impl Round<'_> {
             .iter()
             .filter_map(|other| Some((&other.replica.address, other.membership()?)))
             .collect();
-        members.retain(|(_, member)| !is_abandoned(member, everyone()));
+        members
+            .retain(|(_, member)| !member.founding.as_ref().is_some_and(|it| is_abandoned(it, everyone())));
         // An ensemble that has never served may be one whose founders have started again.
         members.sort_by_key(|(_, member)| (member.stored_list().is_none(), member.cluster));
         let Some((address, first)) = members.first().copied() else { return Ok(None) };
@@ -195,11 +196,11 @@ impl Round<'_> {
     }
 }
 
-/// Returns whether so many founders of this member's ensemble have turned away that it has never had a quorum, and never will.
-pub(super) fn is_abandoned<'a>(member: &Membership, reports: impl Iterator<Item = &'a Report>) -> bool {
-    let Some(Founding { founders, .. }) = &member.founding else { return false };
+/// Returns whether so many founders have turned away from an ensemble that it has never had a quorum, and never will.
+pub(super) fn is_abandoned<'a>(founding: &Founding, reports: impl Iterator<Item = &'a Report>) -> bool {
+    let Founding { cluster, founders } = founding;
     let has_turned_away = |report: &&Report| {
-        let is_elsewhere = report.membership().is_some_and(|other| other.cluster != member.cluster);
+        let is_elsewhere = report.membership().is_some_and(|other| other.cluster != *cluster);
         let mut same = founders.iter().filter(|founder| founder.disk == report.replica.disk);
         same.any(|founder| report.replica.attempt > founder.attempt || is_elsewhere)
     };

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::attendance::{Absences, Attendance, Since};
-use super::core::{Core, Settings};
+use super::core::Core;
 use super::io::{Output, Stored, View};
 use super::plan::plan;
 use super::promotion;
@@ -16,6 +16,7 @@ use super::release::released;
 use super::report::{LeaderReport, List, voters};
 use super::roster::{Heard, Roster};
 use super::rules::Rules;
+use super::settings::Settings;
 use crate::client::ClientError;
 use crate::types::{ErrorCode, ServerId, Time, Zxid};
 
@@ -98,7 +99,7 @@ impl Leader {
     }
 
     pub(super) fn handle_view(&mut self, core: &mut Core, view: &View) {
-        self.attendance.handle_view(core.now, view);
+        self.attendance.handle_view(core.now(), view);
         if matches!(self.request, Some(Request::Change)) && is_stuck(view) {
             self.request = None;
             core.emit(Output::AbandonRequest);
@@ -256,7 +257,7 @@ mod tests {
     #[test]
     fn lasting_refusal_is_logged_once_and_an_outdated_plan_never() {
         let record = Record::new(1, "app-0:1".to_owned());
-        let mut core = Core::new(Time::ZERO, settings("app-0:1"), &record, 1);
+        let mut core = Core::new(Time::ZERO, settings("app-0:1"), record, 1);
         let mut leader = Leader::new(Time::ZERO, Absences::new());
         let refused = |code: ErrorCode| Err(ClientError::Refused(code.into()));
         for (result, is_logged) in [
@@ -268,11 +269,7 @@ mod tests {
             (refused(ErrorCode::BadArguments), true),
         ] {
             leader.handle_written(&mut core, result.clone());
-            assert_eq!(
-                matches!(core.outputs.pop_front(), Some(Output::LogRefusal(_))),
-                is_logged,
-                "{result:?}"
-            );
+            assert_eq!(matches!(core.poll_output(), Some(Output::LogRefusal(_))), is_logged, "{result:?}");
         }
     }
 }

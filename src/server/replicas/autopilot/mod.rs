@@ -23,6 +23,7 @@ mod io;
 mod joining;
 mod leader;
 mod member;
+mod own;
 mod pace;
 mod plan;
 mod promotion;
@@ -34,6 +35,7 @@ mod report;
 mod roster;
 mod rules;
 mod search;
+mod settings;
 mod shutdown;
 mod status;
 #[cfg(test)]
@@ -46,13 +48,13 @@ use self::report::Standing;
 use self::search::Step;
 use crate::types::{SeededRng, Time};
 
-pub(crate) use self::core::Settings;
 pub(crate) use self::intent::Departure;
 pub(super) use self::io::{Input, Output, Stored, View};
 pub(super) use self::record::{Identity, Record};
 pub(super) use self::report::{List, Report, to_ensemble, to_list};
 pub(super) use self::rules::Rules;
 pub(super) use self::search::{Failure, Target};
+pub(crate) use self::settings::Settings;
 
 /// Finds the other replicas, and keeps the members of the ensemble in step with the processes that run.
 pub(super) struct Autopilot {
@@ -68,18 +70,18 @@ enum Stage {
 impl Autopilot {
     /// Begins to look for the other replicas. `record` must be durable.
     pub(super) fn new(now: Time, settings: Settings, record: Record, mut rng: SeededRng) -> Self {
-        let core = Core::new(now, settings, &record, rng.next_u64());
-        let stage = Stage::Joining(Box::new(Joining::new(&core, record, rng)));
+        let core = Core::new(now, settings, record, rng.next_u64());
+        let stage = Stage::Joining(Box::new(Joining::new(&core, rng)));
         Self { core, stage }
     }
 
     pub(super) fn handle_input(&mut self, now: Time, input: Input) {
         let core = &mut self.core;
-        core.now = now;
+        core.set_time(now);
         let mut is_news = false;
         match (input, &mut self.stage) {
             (Input::Called(report), _) => is_news = core.handle_call(*report),
-            (Input::Resolved(name, found), _) => core.search.handle_resolved(&name, found),
+            (Input::Resolved(name, found), _) => core.search_mut().handle_resolved(&name, found),
             (Input::Answered(target, answer), _) => is_news = core.handle_answer(&target, answer),
             (Input::Persisted, Stage::Joining(joining)) => joining.handle_persisted(core),
             (Input::Observed(view), Stage::Member(member)) => member.handle_view(core, *view),
@@ -99,17 +101,17 @@ impl Autopilot {
 
     /// Does what is due. It is harmless to call this early.
     pub(super) fn handle_timeout(&mut self, now: Time) {
-        self.core.now = now;
+        self.core.set_time(now);
         self.advance();
     }
 
     /// Returns the next thing to do. Call it until it returns `None`.
     #[must_use]
     pub(super) fn poll_output(&mut self) -> Option<Output> {
-        if let Some(output) = self.core.outputs.pop_front() {
+        if let Some(output) = self.core.poll_output() {
             return Some(output);
         }
-        Some(match self.core.search.poll()? {
+        Some(match self.core.search_mut().poll()? {
             Step::Resolve(name) => Output::Resolve(name),
             Step::Call(target) => {
                 let question = Box::new(self.report(target.is_seed));
@@ -125,7 +127,7 @@ impl Autopilot {
             Stage::Joining(joining) => joining.poll_timeout(&self.core),
             Stage::Member(member) => member.poll_timeout(&self.core),
         };
-        Time::earliest([of_stage, self.core.search.poll_timeout()]).filter(|_| !self.core.is_halted)
+        Time::earliest([of_stage, self.core.search().poll_timeout()]).filter(|_| !self.core.is_halted())
     }
 
     /// Returns the answer to an [`Input::Called`].
@@ -135,7 +137,7 @@ impl Autopilot {
 
     /// Builds the report to send now.
     fn report(&mut self, is_led_by_seed: bool) -> Report {
-        let mut report = self.core.report(is_led_by_seed);
+        let mut report = self.core.next_report(is_led_by_seed);
         if let Stage::Member(member) = &self.stage {
             report.standing = Standing::Member(member.to_membership());
         }
@@ -144,11 +146,12 @@ impl Autopilot {
 
     fn advance(&mut self) {
         let core = &mut self.core;
-        if core.is_halted {
+        if core.is_halted() {
             return;
         }
+        let now = core.now();
         // This may complete the round.
-        core.search.handle_timeout(core.now);
+        core.search_mut().handle_timeout(now);
         if let Stage::Joining(joining) = &mut self.stage
             && let Some(identity) = joining.advance(core)
         {
@@ -157,6 +160,6 @@ impl Autopilot {
         if let Stage::Member(member) = &mut self.stage {
             member.advance(core);
         }
-        core.search.handle_timeout(core.now);
+        core.search_mut().handle_timeout(now);
     }
 }

@@ -11,7 +11,7 @@ use crate::codec;
 use crate::peer::{Ensemble, Member};
 use crate::types::{ClusterId, HostPort, ServerId, ServerLine, Zxid};
 
-/// A replica's account of itself.
+/// A replica's account of itself. It is only a message: the sender builds it from its state each time.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Report {
     /// A random number of this process.

@@ -6,10 +6,11 @@
 use std::collections::BTreeMap;
 
 use super::contacts::{Contact, RECENT};
-use super::core::{Core, Settings};
+use super::core::Core;
 use super::intent::{Announcement, Intent};
 use super::io::View;
 use super::report::{Founding, LeaderReport, List, Membership, Report, votes};
+use super::settings::Settings;
 use super::status::Status;
 use crate::types::{ServerId, Time, Zxid};
 
@@ -61,11 +62,11 @@ impl<'a> Roster<'a> {
     }
 
     pub(super) const fn now(self) -> Time {
-        self.core.now
+        self.core.now()
     }
 
     pub(super) const fn settings(self) -> &'a Settings {
-        &self.core.settings
+        self.core.settings()
     }
 
     pub(super) const fn status(self) -> &'a Status {
@@ -104,7 +105,7 @@ impl<'a> Roster<'a> {
         let settings = self.settings();
         Row {
             server: self.status.server(),
-            run: self.core.own.run,
+            run: self.core.own().run(),
             address: &settings.address,
             zone: settings.zone.as_ref(),
             voters: settings.voters,
@@ -142,17 +143,17 @@ impl<'a> Roster<'a> {
         let row = move |contact: &'a Contact| {
             Some(Row::new(contact, contact.report.member_of(self.status.cluster())?))
         };
-        self.core.contacts.all().filter_map(row).filter(move |row| self.was_heard(row, heard))
+        self.core.contacts().all().filter_map(row).filter(move |row| self.was_heard(row, heard))
     }
 
     /// Returns the reports of the replicas that are waiting for a server id.
     pub(super) fn newcomers(self, heard: Heard) -> impl Iterator<Item = &'a Report> {
-        self.awaiting_id(self.core.contacts.current(), heard)
+        self.awaiting_id(self.core.contacts().current(), heard)
     }
 
     /// Like [`newcomers`](Self::newcomers), but also returns a process whose address or data directory another one has taken over.
     pub(super) fn all_newcomers(self, heard: Heard) -> impl Iterator<Item = &'a Report> {
-        self.awaiting_id(self.core.contacts.all(), heard)
+        self.awaiting_id(self.core.contacts().all(), heard)
     }
 
     /// Returns the report of the current leader, which may be this replica.
@@ -173,7 +174,7 @@ impl<'a> Roster<'a> {
 
     /// Returns whether a replica did not answer the latest round, although that round called everyone.
     pub(super) fn has_missed(self, row: &Row<'_>) -> bool {
-        self.core.search.has_missed(row.run)
+        self.core.search().has_missed(row.run)
     }
 
     fn awaiting_id(

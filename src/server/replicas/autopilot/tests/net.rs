@@ -41,8 +41,8 @@ enum Event {
 
 impl Replica {
     /// Returns what it would answer to a call, if it runs.
-    pub(super) fn report(&self) -> Option<&Report> {
-        self.autopilot.as_ref().map(|autopilot| &autopilot.core.own)
+    pub(super) fn report(&self) -> Option<Report> {
+        self.autopilot.as_ref().map(|autopilot| autopilot.core.own().to_report(&self.settings))
     }
 }
 
