@@ -247,29 +247,3 @@ fn is_stuck(view: &View) -> bool {
         |server| view.members.get(&server).is_some_and(|it| !it.votes) && !view.present.contains(&server);
     view.next.as_ref().is_some_and(|next| voters(next).any(has_gone))
 }
-
-#[cfg(test)]
-mod tests {
-    use super::super::record::Record;
-    use super::super::tests::settings;
-    use super::*;
-
-    #[test]
-    fn lasting_refusal_is_logged_once_and_an_outdated_plan_never() {
-        let record = Record::new(1, "app-0:1".to_owned());
-        let mut core = Core::new(Time::ZERO, settings("app-0:1"), record, 1);
-        let mut leader = Leader::new(Time::ZERO, Absences::new());
-        let refused = |code: ErrorCode| Err(ClientError::Refused(code.into()));
-        for (result, is_logged) in [
-            (refused(ErrorCode::BadVersion), false),
-            (Err(ClientError::SessionExpired), false),
-            (refused(ErrorCode::BadArguments), true),
-            (refused(ErrorCode::BadArguments), false),
-            (Ok(()), false),
-            (refused(ErrorCode::BadArguments), true),
-        ] {
-            leader.handle_written(&mut core, result.clone());
-            assert_eq!(matches!(core.poll_output(), Some(Output::LogRefusal(_))), is_logged, "{result:?}");
-        }
-    }
-}

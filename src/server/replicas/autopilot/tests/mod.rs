@@ -1,8 +1,14 @@
-//! Autopilots without servers, on a network with random delays. `tests/simulation/hosts` has the tests with servers.
+//! Tests without servers. `founding` runs several autopilots on a network with random delays; the others need no network.
+//! `tests/simulation/hosts` has the tests with servers.
 
+mod exits;
 mod formats;
 mod founding;
+mod leader;
 mod net;
+mod newcomers;
+mod readiness;
+mod scene;
 
 use std::time::Duration;
 

@@ -1,0 +1,60 @@
+//! Whose reports a replica without a server id acts on, and which of two copies keeps running.
+
+use super::super::contacts::{Contacts, Via};
+use super::super::own::Own;
+use super::super::{Record, Report, View};
+use super::scene::{list, report};
+use super::settings;
+use crate::types::{ClusterId, Time, Zxid};
+
+/// Returns the report of a member of an established ensemble.
+fn member(server: u64, cluster: u64) -> Report {
+    report(server, |it| {
+        it.cluster = ClusterId::new(cluster);
+        it.list = Some((Zxid::from_u64(1), list("VVV")));
+    })
+}
+
+fn named(name: &str, report: Report) -> Report {
+    Report { name: Some(name.to_owned()), ..report }
+}
+
+/// Returns the servers that count for a newcomer of the ensemble "orders", after it has received these reports.
+fn related<const N: usize>(reports: [(Report, Via); N]) -> Vec<u64> {
+    let mut contacts = Contacts::default();
+    for (report, via) in reports {
+        contacts.insert(Time::ZERO, report, via);
+    }
+    Vec::from_iter(contacts.related_to(&named("orders", Report { sequence: 1, ..Report::default() })))
+}
+
+#[test]
+fn answer_at_a_remembered_address_counts_only_if_a_seed_reaches_its_ensemble() {
+    let remembered = |server, cluster| (member(server, cluster), Via::RememberedAddress);
+    assert_eq!(related([(member(1, 7), Via::OwnSeed), remembered(2, 7), remembered(3, 8)]), [1, 2]);
+}
+
+#[test]
+fn caller_counts_unless_the_own_seeds_reach_a_different_ensemble() {
+    assert_eq!(related([(member(1, 7), Via::ItsSeed)]), [1]);
+    assert_eq!(related([(member(1, 7), Via::ItsSeed), (member(2, 8), Via::OwnSeed)]), [2]);
+}
+
+#[test]
+fn seed_with_a_different_ensemble_name_never_counts() {
+    let seed = |server, name| (named(name, member(server, 7)), Via::OwnSeed);
+    assert_eq!(related([seed(1, "orders"), seed(2, "billing")]), [1]);
+}
+
+#[test]
+fn exactly_one_of_two_copies_stops_even_if_its_log_grows_meanwhile() {
+    let settings = settings("app-1:1");
+    let [mut first, mut second] =
+        [1, 2].map(|run| Own::new(run, &settings, Record::new(7, "app-1:1".to_owned())));
+    let with_log = |tip| View { tip: Zxid::from_u64(tip), ..View::default() };
+    second.handle_view(&with_log(5));
+    assert!(!first.meet_copy(&second.to_report(&settings)));
+    first.handle_view(&with_log(9));
+    assert!(!second.meet_copy(&first.to_report(&settings)));
+    assert!(first.meet_copy(&second.to_report(&settings)));
+}
