@@ -1,17 +1,101 @@
-//! Everything that a replica decides, as one pure state machine.
+//! Everything that a replica with seed discovery decides, as one pure state machine.
 //!
-//! | file | contents |
+//! Replicas call each other in *rounds*, and each call exchanges two *reports*. From those, a replica decides whether to bootstrap
+//! or join an ensemble, when it is ready, and when it may exit. The leader also decides which membership changes to request.
+//!
+//! None of this decides who is elected or what is committed, which is left to ZAB. Once an ensemble exists, a wrong report or plan can
+//! therefore cost availability, but no write.
+//!
+//! # A replica's life
+//!
+//! ```text
+//!              ┌─────┐  enough new replicas   ┌──────────┐
+//! JOINING      │ New │ ─────────────────────▶ │ Promised │     The state is durable, and a restart resumes it.
+//! no server    └─────┘ ◀───────────────────── └──────────┘
+//!                 │      a rival wins, or           │
+//!       a leader  │      founders vanish            │ all founders have promised
+//!  assigns an id  ▼                                 ▼
+//!              ┌─────────────────────────────────────────┐
+//!              │ Member: has a server id, permanently    │
+//!              └─────────────────────────────────────────┘
+//!                 │ a round has shown no reason to halt
+//!                 ▼
+//! MEMBER       starting ──────▶ ready           Meanwhile the leader adds it as an observer, and may promote or demote it.
+//! server runs     │               │             While its own server leads, it also has a `Leader`.
+//!                 └───────┬───────┘
+//!                         │ Announce: the signal
+//!                         ▼
+//!                     Draining ── Depart ──▶ Waiting ── Exit, GiveUp or LastMember ──▶ Done
+//!
+//! In any state, a report can halt the replica: it was removed, its bootstrap was abandoned, or its copy wins.
+//! ```
+//!
+//! # Who owns which state
+//!
+//! | file | state |
 //! |---|---|
-//! | `io` | the inputs and outputs |
-//! | `report`, `record`, `rules` | what replicas send each other, keep in their directories, and keep in the tree |
-//! | `search`, `contacts` | the calls to other replicas, and what is known from them |
-//! | `joining`, `founding` | a replica without an id, and the rule by which it gets one |
-//! | `member`, `pace`, `shutdown` | a replica whose server runs, its calls without a leader, and its last seconds |
-//! | `leader`, `plan` | the leader's changes of the members |
-//! | `awaited` | what a replica waits for, and the advice for its operator |
+//! | `own` | this replica in every stage: its record, its part in a bootstrap, its rank among copies |
+//! | `status` | a member's view of its own server, and the report that it has published as the leader |
+//! | `shutdown`, `removal` | a member's [intent](intent::Intent) to exit, and what it has learned since announcing it |
+//! | `contacts` | the latest report of each other replica |
+//! | `search`, `pace` | the current round of calls, and when the next one is due |
+//! | `leader`, `attendance` | the leader's request in flight, and how long each member has been absent or synced |
 //!
-//! None of this decides who is elected or what is committed. That is left to ZAB and to the change of members. So once an ensemble
-//! exists, a wrong report or plan can cost time, but no write.
+//! `core` holds the parts that every stage has. `joining` and `member` drive the two stages, and turn verdicts into the outputs in `io`.
+//! `report`, `record` and `rules` are formats: what replicas send, keep in their data directories, and keep in the tree. `awaited` has
+//! the log messages.
+//!
+//! # The rules
+//!
+//! A member's rules are functions of the [`Roster`](roster::Roster), a read-only view of its status and its contacts.
+//!
+//! | rule | function | tests |
+//! |---|---|---|
+//! | Replicas that reach each other bootstrap one ensemble. | [`founding::Round::decide`] | `founding` |
+//! | A new replica joins only an ensemble that seeds connect it with, and never one with a different name. | [`contacts::Contacts::related_to`] | `newcomers` |
+//! | Of two processes with the same data directory, exactly one stops. | [`own::Own::meet_copy`] | `newcomers` |
+//! | A replica becomes ready once a rollout may stop the next one. | [`readiness::readiness`] | `readiness` |
+//! | A synced observer replaces a voter that is stopping or absent. | [`attendance::Attendance::situation`], [`plan::plan`] | `leader`, `plan.rs` |
+//! | In a stable ensemble, the oldest members of each zone are the voters. | the same | the same |
+//! | The number of voters follows the settings, once all connected members agree. | [`Rules::follow`] | `leader`, `rules.rs` |
+//! | The leader requests one change at a time, and cancels one that is stuck. | `next_change` in `leader` | `leader` |
+//! | The leader releases a stopping replica once no membership change involves it. | [`release::released`] | `leader` |
+//! | A stopping replica exits when released, and waits longer only to save the quorum. | `Shutdown::verdict` | `exits` |
+//!
+//! The last two must predict whether an observer can be promoted. [`promotion`] compares the evidence that each accepts.
+//!
+//! # The timers
+//!
+//! | file | timer | value | reason |
+//! |---|---|---|---|
+//! | `contacts` | `RECENT` | 5 s | A replica that needs something calls more often, so an older report does not show that it is running. |
+//! | | `MEMORY` | 30 s | Reports must be forgotten eventually. The leader calls everyone three times in this period. |
+//! | `search` | `PAUSES` | 20 ms to 1 s | The backoff between rounds. News resets it, so replicas react quickly and idle cheaply. |
+//! | | `PAUSE_PER_ANSWER` | 2 ms | Many replicas must not flood each other. |
+//! | | `HEAD_START` | 100 ms | Most remembered addresses are also seeds, and need only one call, but slow DNS must not block them. |
+//! | `pace` | `INTERVAL` | 1 s | Most elections take less, and calls would compete with them. |
+//! | | `PER_MEMBER` | 200 ms | Without a leader, the calls of all observers must grow only linearly. |
+//! | `joining` | `PATIENCE` | 5 s, 3 rounds | A slow founder must not abort a bootstrap, and a lost one must not block it. |
+//! | | `RENAMED_PATIENCE` | 15 s | The leader calls its seeds in this time, which tells a renamed member from a copy. |
+//! | | `FOUNDERS_OVERDUE` | 60 s | Advice about lost founders would mislead during a normal startup. |
+//! | | `FIRST_LOG` | 2 s | Most startups take less, and need no warning. |
+//! | `core` | `LOG_INTERVAL` | 10 s | A wait stays visible in the log without flooding it. |
+//! | `member` | `IDLE_INTERVAL` | 200 ms | The autopilot learns its server's status by polling. |
+//! | | `BUSY_INTERVAL` | 20 ms | Each step of a startup, a stop or a membership change waits for a poll. |
+//! | | `LEADER_ROUNDS` | 10 s | Settled members call nobody, so only the leader detects a second ensemble or changed settings. |
+//! | `attendance` | `VOTE_ABSENCE` | 5 s | A quick restart should cause no membership change. |
+//! | | `replace_after` | a setting | After this absence, the leader removes a member. |
+//! | | `GRACE` | 500 ms | Signals arrive a little apart, and the leader must not promote an observer that is about to stop. |
+//! | | `RECONNECTION` | 1.5 s | After a failover, observers that are running are absent for a moment. |
+//! | | `STABLE` | 60 s | The preferred voters are restored after a rollout, not during it. |
+//! | | `MAX_GAP` | 1 s | A pause of the leader's process is not an absence of the others. |
+//! | `leader` | `LASTING` | 30 s | Rollouts briefly cause the conditions that are reported as health problems. |
+//! | `shutdown` | `STOP_LIMIT` | 4.5 s | Orchestrators kill a process ten seconds after the signal, or later. It counts from the end of draining. |
+//! | | `stop_timeout` | a setting | No stop waits longer, even to save the quorum. It counts from the signal. |
+//! | | `RETURN_WINDOW` | 2.5 s | If the whole service stops, the original voters must vote again, because they restart first. |
+//! | | `SEARCH_LIMIT` | 1 s | Without a leader, the others need time to answer before their silence means anything. |
+//! | | `ELECTION_TIME` | 3 s | After that, voters that answered earlier may be gone, and there may be no quorum to save. |
+//! | `removal` | `LINGER` | 3 s | Replicas that leave together learn of their removal from the last member. |
 
 mod attendance;
 mod awaited;
