@@ -100,7 +100,7 @@ impl Closing {
             off_the_runtime(&*self.platform, move || files.password_if_dead(session)).await
             && let Some(node) = node.upgrade()
         {
-            tracing::info!(%session, "closing the session of the previous process, which has ended");
+            tracing::info!(%session, "closing the session left behind by the previous process, which has exited");
             self.finish(&node, (session, password), name);
         }
     }
@@ -125,7 +125,7 @@ impl Closing {
 
     fn open_session_files(&self, dir: &Path) -> io::Result<SessionFiles> {
         let files = self.files.clone().ok_or_else(|| {
-            io::Error::other("a server with a fixed list and a custom storage uses no directory")
+            io::Error::other("a server with static membership and a custom storage has no data directory")
         })?;
         Ok(SessionFiles {
             files,

@@ -74,7 +74,7 @@ pub enum ReplicaError {
     },
     /// The replicas that are bootstrapping the ensemble have different `voters` settings. Give them all the same value.
     #[error(
-        "this replica expects {own} voters, but the one at {address} expects {other}; give all the same number"
+        "this replica expects {own} voters, but the replica at {address} expects {other}; give all replicas the same `voters` setting"
     )]
     #[non_exhaustive]
     VotersDiffer {
@@ -90,43 +90,49 @@ pub enum ReplicaError {
     AddressInUse(String),
     /// The replica at the given address is running with the same identity, because one of the two data directories is a copy of the
     /// other. Restart this replica with an empty data directory.
-    #[error("the replica at {0} runs on a copy of this directory; start this one with an empty directory")]
+    #[error(
+        "the replica at {0} has the same identity as this one, because one data directory is a copy of the other; restart this \
+         replica with an empty directory"
+    )]
     Copied(String),
     /// An operator removed this server from the ensemble. It can rejoin only as a new replica, with an empty data directory.
     #[error(
-        "server {0} was removed from the ensemble; to join as a new replica, start with an empty directory"
+        "server {0} was removed from the ensemble; to rejoin as a new replica, restart it with an empty data directory"
     )]
     Removed(ServerId),
     /// This replica was unreachable for too long during the bootstrap, so the other replicas restarted the bootstrap without it. Its
     /// data directory contains no acknowledged writes. To join the others, restart it with an empty data directory.
     #[error(
-        "the other founders have started again without this replica; to join them, start with an empty directory"
+        "the other replicas restarted the bootstrap without this replica, because it was unreachable for too long; to join them, \
+         restart it with an empty data directory"
     )]
     Abandoned,
     /// The data directory contains a server's data, but no `replica` file. Either the server used static membership, or the file was
     /// lost.
     #[error(
-        "{0} has the data of a server, but no file `replica`. If that file was lost and the other replicas serve, move the directory \
-         away: the replica then joins again. If the server was not started with seeds, start it with its list of members. Otherwise \
-         save its data with `backup::rescue`, and bootstrap a new ensemble from that backup"
+        "{0} contains a server's data, but no `replica` file. If that file was lost and the other replicas are serving, move the \
+         directory aside so that this replica rejoins as a new one. If the server used static membership, start it with its `members` \
+         instead of `seeds`. Otherwise, save its data with `backup::rescue`, and bootstrap a new ensemble from that backup"
     )]
     NotAReplica(String),
     /// `may_found(false)` forbids the bootstrap that `found_from` asks for. Only 0.1.4 returns this error; other releases keep waiting
     /// for an ensemble.
     #[error(
-        "this replica finds no ensemble, and `may_found(false)` keeps it from founding one with `found_from`. If the ensemble \
-         is lost for good, start all replicas with `may_found(true)`. Otherwise start the replicas that have data, and remove \
-         `found_from`"
+        "this replica cannot reach an existing ensemble, and `may_found(false)` prevents it from bootstrapping one from the \
+         `found_from` backup. If the ensemble is permanently lost, restart all replicas with `may_found(true)`. Otherwise, start the \
+         replicas that have data, and remove `found_from`"
     )]
     MayNotFound,
     /// The number of voters is not between 1 and 31.
-    #[error("{0} is not a number of voters; choose one from 1 to {MAX_VOTERS}")]
+    #[error("{0} is not a valid number of voters; choose a number from 1 to {MAX_VOTERS}")]
     VoterCount(usize),
     /// The ensemble's only member cannot leave, because it holds the only copy of the data.
     #[error("the only member of the ensemble cannot leave it")]
     LastMember,
     /// The call requires seed discovery, but this server uses static membership. Use `Client::change_members` instead.
-    #[error("this server has a fixed list of members; use `Client::change_members`")]
+    #[error(
+        "this call requires seed discovery, but this server uses static membership; use `Client::change_members` instead"
+    )]
     NoSeeds,
     /// The server stopped before the call completed. The call may still have taken effect.
     #[error("the server has stopped; `Server::stopped` returns the reason")]
@@ -150,7 +156,7 @@ pub enum StopReason {
     #[error(transparent)]
     Replica(ReplicaError),
     /// The server's tokio runtime shut down, or a custom monitor, transport or storage panicked.
-    #[error("the task of the server has ended: its runtime was shut down, or it has panicked")]
+    #[error("the task of the server has ended: its runtime was shut down, or the task panicked")]
     Aborted,
 }
 

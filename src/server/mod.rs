@@ -279,8 +279,8 @@ impl Server {
         if self.in_time(end).await.is_none() {
             self.node.shutdown();
             tracing::error!(
-                "the server has not stopped within `stop_timeout`, because its disk or a machine hangs. No acknowledged write is \
-                 lost, but the directory stays locked until that call or the process ends"
+                "the server did not stop within `stop_timeout`, because a call to its disk or to a state machine is hung. No \
+                 acknowledged write is lost, but the data directory remains locked until that call returns or the process exits"
             );
         }
     }

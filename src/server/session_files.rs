@@ -34,7 +34,8 @@ impl SessionFiles {
         let directory = self.clone();
         let create = move || {
             directory.create(session, &password).inspect_err(|error| {
-                tracing::warn!(%session, %error, "cannot write the file of a session; after a crash, that session must expire");
+                tracing::warn!(%session, %error, "cannot write the session file; if this process crashes, its session will stay open \
+                                                  until it expires");
             })
         };
         // If the runtime ends, that counts as a crash. The driver is dropped first, so the lease ends before the lock.
@@ -61,7 +62,8 @@ impl SessionFiles {
         {
             return Some(Password::new(*password));
         }
-        tracing::info!(%session, "the file of an earlier session is a copy, damaged, or from before a reboot; that session is left to expire");
+        tracing::info!(%session, "leaving an earlier session to expire, because its session file is a copy, is corrupt, or predates a \
+                                  reboot");
         drop(self.files.remove(&name));
         None
     }

@@ -121,8 +121,8 @@ impl ServerBuilder {
         let (asked, max) = (self.client_options.session_timeout, config.timing.session_max);
         if asked > max {
             tracing::warn!(
-                "sessions get a timeout of {max:?}, not the `session_timeout` of {asked:?}; lower that, or raise \
-                 `Timing::session_max` on all servers"
+                "the session timeout is capped at {max:?}, because the `session_timeout` of {asked:?} exceeds the server's maximum; \
+                 lower `session_timeout`, or raise `Timing::session_max` on all servers"
             );
         }
     }
@@ -150,7 +150,7 @@ impl ServerBuilder {
         match (self.founders, config.chosen_founders) {
             (Some(own), Some(chosen)) if own != chosen => {
                 tracing::warn!(
-                    "`may_found` contradicts `set_founds_when_all_are_new` of the `config`, so this server bootstraps no \
+                    "`may_found` contradicts `set_founds_when_all_are_new` in the `config`, so this server will not bootstrap an \
                      ensemble; remove one of the two calls"
                 );
                 Founders::Nobody
@@ -163,7 +163,7 @@ impl ServerBuilder {
     fn warn_of_settings_without_effect(&self, setup: &Setup) {
         let warn = |setting: &str, why: &str| tracing::warn!("`{setting}` has no effect {why}; remove it");
         if self.replace_after.is_some() && !matches!(setup.members(), Members::Seeds) {
-            warn("replace_after", "with a fixed list");
+            warn("replace_after", "with static membership");
         }
         if self.zone.as_ref().is_some_and(|zone| zone.trim().is_empty()) {
             warn("zone", "with an empty name");
@@ -296,8 +296,9 @@ impl Start {
                     if !resolved.ip().is_loopback() && !is_guarded && !clients_are_open {
                         tracing::warn!(
                             %address,
-                            "everyone who reaches the port for clients can read and change all data. Remove `clients`, and give \
-                             the workers a `worker_secret`. If the network is trusted, use `open_clients`"
+                            "the client port is unauthenticated, so anyone who can reach it can read and change all data. Remove \
+                             `clients`, and connect your workers with a `worker_secret`. If the network is trusted, use \
+                             `open_clients` instead"
                         );
                     }
                     return Ok(listening?);
@@ -331,8 +332,8 @@ impl Start {
         peer.founding.founders = self.settings.founders.unwrap_or(Founders::AllVoters);
         if matches!(self.setup.network(), Network::Custom { .. }) && has_placeholders(addresses) {
             tracing::warn!(
-                "all `members` have the same address, so the `transport` does not get it; if it is a placeholder, make it \
-                 empty, and otherwise return it from `Transport::peers`"
+                "all `members` have the same address, so it is treated as a placeholder and not passed to the `transport`. If it is a \
+                 placeholder, use an empty address instead; if it is real, return it from `Transport::peers`"
             );
         } else {
             peer.add_addresses(addresses.clone());
@@ -413,7 +414,8 @@ impl Start {
         let port = self.open_port(port, &settings.address, Names::Replicas, malformed)?;
         let files = self.directory()?;
         if store.is_custom() && matches!(owner(&*files), Ok(Some(_))) {
-            let problem = "the directory has the files of a server, which `open_storage` would ignore; use an empty directory";
+            let problem = "the data directory already contains a server's files, which `open_storage` would ignore; use an empty \
+                           directory";
             return Err(StartError::Settings(problem.to_owned()));
         }
         let Joined { cluster, server, initial, replica, running } =

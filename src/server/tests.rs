@@ -188,7 +188,7 @@ async fn setting_without_effect_gets_a_warning() {
     listed().start().await.unwrap().stop().await;
     assert_eq!(log.warnings("has no effect"), 0);
     listed().replace_after(None).start().await.unwrap().stop().await;
-    assert_eq!(log.warnings("`replace_after` has no effect with a fixed list"), 1);
+    assert_eq!(log.warnings("`replace_after` has no effect with static membership"), 1);
 }
 
 #[tokio::test]

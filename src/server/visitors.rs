@@ -164,6 +164,6 @@ async fn state_of(endpoint: &Endpoint, server: ServerId, address: &str) -> Resul
             Err::<_, Failure>("another server has its address".into())
         }
     };
-    let state = timeout(STATE_TIMEOUT, ask).await.unwrap_or_else(|_| Err("it does not answer".into()));
+    let state = timeout(STATE_TIMEOUT, ask).await.unwrap_or_else(|_| Err("it is not responding".into()));
     state.map_err(|error| error.to_string())
 }

@@ -118,7 +118,7 @@ async fn resolve(endpoint: Arc<Endpoint>, name: Target) -> Input {
     let limit = FIRST_LOOKUP_TIMEOUT.max(endpoint.limits.connect * 2);
     let found = match timeout(limit, endpoint.network.resolve_each(&name.address)).await {
         Ok(found) => found.map_err(|error| failure(error.to_string())),
-        Err(_) => Err(failure("the name service did not answer".to_owned())),
+        Err(_) => Err(failure("the DNS lookup timed out".to_owned())),
     };
     Input::Resolved(name, found)
 }

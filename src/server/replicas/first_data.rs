@@ -23,7 +23,8 @@ pub(super) async fn check_own_storage(identity: &Identity, store: &Store) -> Res
         return Err(StorageError::NotEmpty(storage.location()).into());
     }
     if found.disk_state == DiskState::Intact && found.membership.own_disk.is_none() {
-        let problem = "the empty storage reports `Intact`, so a replica would vote after losing it; let it report `MaybeLost`";
+        let problem = "the custom storage reports `Intact` although it is empty, so a replica could vote after losing its data; make \
+                       an empty storage report `MaybeLost`";
         return Err(StartError::Settings(problem.to_owned()));
     }
     Ok(())

@@ -28,7 +28,7 @@ pub(super) async fn watch(host: Handle, autopilot: Arc<Shared>) {
             continue;
         }
         tracing::warn!(
-            "the runtime that started this server has run no task for {HANG:?}; look for a blocking call"
+            "the tokio runtime that started this server has not run a task for {HANG:?}; look for a blocking call in your application"
         );
         while !probe.is_finished() {
             autopilot.feed(Input::HostHangs);

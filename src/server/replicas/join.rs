@@ -90,7 +90,7 @@ async fn until_start(
                 driver.shared.feed(Input::Persisted);
             }
             (Output::Start(identity), _) => {
-                tracing::info!(server = %identity.server, is_founder = identity.needs_format, "this replica has an id");
+                tracing::info!(server = %identity.server, is_founder = identity.needs_format, "this replica has its server id");
                 return Ok(identity);
             }
             (Output::Halt(reason), _) => return Err(reason.into()),

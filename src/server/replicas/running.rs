@@ -62,12 +62,12 @@ impl Running {
                 Output::Problems(problems) => node.set_problems(problems),
                 Output::LogRefusal(error) => tracing::warn!(
                     error = ?error.to_string(),
-                    "the leader cannot store a change of the replicas, and keeps trying. Until it succeeds, no replica joins and \
-                     no vote moves. Check the `limits` and the free disk space"
+                    "the leader failed to store a membership change, and is retrying. Until it succeeds, no replica can join, be \
+                     promoted or be demoted. Check the `limits` and the free disk space"
                 ),
                 Output::LogLostQuorum => tracing::error!(
-                    "this replica stops although the quorum needs its vote, because no observer has taken it within \
-                     `stop_timeout`. Start this replica again with its directory"
+                    "this replica is stopping although the quorum needs its vote, because no observer was promoted in its place \
+                     within `stop_timeout`. To restore the quorum, start this replica again with its existing data directory"
                 ),
                 Output::Departed(result) => drop(self.departed.send_replace(Some(result))),
                 Output::Halt(reason) => return reason,

@@ -22,8 +22,10 @@ pub(in crate::server) fn settings_of(builder: &ServerBuilder) -> Result<Settings
     let address = &with_brackets(address.trim());
     let own = HostPort::parse(address).ok_or_else(|| malformed("address", address))?;
     if own.is_wildcard() {
-        let problem =
-            format!("the others cannot reach this replica at {address}; pass that to `listen` instead");
+        let problem = format!(
+            "other replicas cannot reach this replica at the wildcard address {address}; pass that to `listen` instead, and set \
+             `address` to one that they can reach"
+        );
         return Err(StartError::Settings(problem));
     }
     // A list that was split at commas may end with an empty entry.

@@ -70,77 +70,87 @@ impl Waiting {
 
 impl fmt::Display for Waiting {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        const IF_LOST: &str = "If most voters have lost their directories for good, delete nothing yet. Run `quorate rescue` for \
-                               each remaining replica, and choose the newest file. Then stop all replicas, move their \
-                               directories away, and start all with `found_from` and that one file";
+        const IF_LOST: &str = "If a majority of the voters have permanently lost their data, do not delete anything yet. Run `quorate \
+                               rescue` for each remaining replica and choose the newest backup file. Then stop all replicas, move \
+                               their data directories aside, and start them all with `found_from` set to that one file";
         f.write_str("this replica waits for ")?;
         match &self.awaited {
-            Awaited::Seeds => f.write_str("its `seeds` to resolve and to answer"),
+            Awaited::Seeds => f.write_str("its `seeds` to resolve and respond"),
             Awaited::Ensemble => f.write_str(
-                "an ensemble, because it has `may_found(false)`. Start the replicas that have data, and check the `seeds`. \
-                 Only if the ensemble is lost for good, start all replicas without that setting",
+                "an existing ensemble to join, because `may_found(false)` disables bootstrapping. Start the replicas that have data, \
+                 and check the `seeds`. Only if the ensemble is permanently lost, restart all replicas without that setting",
             ),
             Awaited::EnsembleDespiteBackup => f.write_str(
-                "an ensemble, because `may_found(false)` keeps it from founding one with `found_from`. If the ensemble is lost \
-                 for good, start all replicas with `may_found(true)`. Otherwise start the replicas that have data, and remove \
-                 `found_from`",
+                "an existing ensemble to join, because `may_found(false)` prevents it from bootstrapping one from the `found_from` \
+                 backup. If the ensemble is permanently lost, restart all replicas with `may_found(true)`. Otherwise, start the \
+                 replicas that have data, and remove `found_from`",
             ),
             Awaited::SeenEnsemble(at) => write!(
                 f,
-                "the ensemble that it has seen at {at}, and founds no other. Start those replicas with their directories. If \
-                 that ensemble has ended for good, restart this replica"
+                "the ensemble that it saw earlier at {at}, and will not bootstrap a second one. Start those replicas with their \
+                 existing data directories. If that ensemble is permanently gone, restart this replica so that it forgets the \
+                 ensemble"
             ),
             Awaited::Strangers(at) => write!(
                 f,
-                "an ensemble, and founds none, because its `seeds` lead to {at} with another `secret`, certificate or `name`, or \
-                 with a fixed list of `members`. Give all replicas the same ones, or correct the `seeds`. To move from a fixed \
-                 list to seeds, save a backup, stop those servers, and start the replicas with `found_from`. If those processes \
-                 have ended for good, restart this replica"
+                "an ensemble to join, and will not bootstrap one, because its `seeds` resolve to servers at {at} with a different \
+                 `secret`, certificate or `name`, or with static membership (`members`). Give all replicas the same settings, or \
+                 correct the `seeds`. To migrate from static membership to seed discovery, save a backup, stop those servers, and \
+                 start the replicas with `found_from`. If those servers are permanently gone, restart this replica"
             ),
             Awaited::SeedToOtherName(at) => write!(
                 f,
-                "its `seeds` to lead to the ensemble of its directory, which runs at {at} with another `name`. To rename that \
-                 ensemble, correct the `seeds`. To run a copy of it, start from a backup with `found_from`"
+                "its `seeds` to reach the ensemble that its data directory belongs to, which is running at {at} under a different \
+                 `name`. If you are renaming that ensemble, correct the `seeds`. To run a separate copy of it, bootstrap from a \
+                 backup with `found_from`"
             ),
             Awaited::Leases(left) => write!(
                 f,
-                "{} more seconds before it founds an ensemble with `found_from`, because clients of the old ensemble may still \
-                 hold locks. Keep it running",
+                "{} more seconds before it bootstraps an ensemble from the `found_from` backup, because clients of the old ensemble \
+                 may still hold locks. Keep this replica running",
                 left.as_secs() + 1
             ),
             Awaited::Founders { needed, present, unwilling } if unwilling.0.is_empty() => write!(
                 f,
-                "more replicas; {present} of {needed} are present. Start as many as there are `voters`, and let the `seeds` \
-                 resolve to replicas that are not ready yet"
+                "more replicas to bootstrap a new ensemble: it has reached {present} of the {needed} required, including itself. \
+                 Start as many replicas as `voters` specifies, and make sure that the `seeds` also resolve to replicas that are not \
+                 ready yet"
             ),
             Awaited::Founders { needed, present, unwilling } => write!(
                 f,
-                "more founders; {present} of {needed} are present, but those at {unwilling} found no ensemble now. Their logs \
-                 say why, and whether a restart ends that"
+                "more replicas to bootstrap a new ensemble: {present} of the {needed} required are running, but the replicas at \
+                 {unwilling} are not currently allowed to bootstrap. Check their logs for the reason, and for whether restarting them \
+                 will help"
             ),
-            Awaited::Promises(at) => write!(f, "the other founders, at {at}. Keep all replicas running"),
+            Awaited::Promises(at) => write!(f, "the bootstrap of a new ensemble, which needs agreement from the replicas at {at}. \
+                                                Keep all replicas running"),
             Awaited::MissingFounders(at) => write!(
                 f,
-                "the other founders, at {at}, which do not answer. Start them with their directories. Only if those are lost \
-                 for good, start this replica with an empty directory; it has no data"
+                "the replicas at {at}, which began bootstrapping an ensemble with it but are not responding. Start them with their \
+                 existing data directories. Only if those are permanently lost, restart this replica with an empty directory, which \
+                 is safe because it holds no data yet"
             ),
             Awaited::Admission(_, at) => write!(
                 f,
-                "the leader of the ensemble, whose voters are at {at}. Most of them must run with their directories. {IF_LOST}"
+                "the leader to admit it to the ensemble, whose voters are at {at}. Make sure that a majority of them are running with \
+                 their existing data directories. {IF_LOST}"
             ),
             Awaited::Quorum(at) if at.0.is_empty() => f.write_str(
-                "a leader, or for its data. All voters answer. If they were restored from volume snapshots or copied files, follow \
-                 \"Files were copied\" in docs/operating/lost-data.md. Otherwise check the network between them, and their disks",
+                "a leader to be elected or to send it the data, although all voters are responding. If they were restored from volume \
+                 snapshots or copied files, follow \"Files were copied\" in docs/operating/lost-data.md. Otherwise, check their disks \
+                 and the network between them",
             ),
             Awaited::Quorum(at) => {
-                write!(f, "a quorum; the voters at {at} do not answer. Start them with their directories. {IF_LOST}")
+                write!(f, "a quorum, because the voters at {at} are not responding. Start them with their existing data directories. \
+                           {IF_LOST}")
             }
             Awaited::Readiness(at) if at.0.is_empty() => {
-                f.write_str("a vote before it is ready. Keep the other replicas running until then")
+                f.write_str("promotion to voter before it reports ready. Keep the other replicas running until then")
             }
             Awaited::Readiness(at) => write!(
                 f,
-                "a vote, or for the voters at {at}, before it is ready. Keep the other replicas running until then"
+                "promotion to voter, or for the voters at {at} to be serving, before it reports ready. Keep the other replicas \
+                 running until then"
             ),
         }
     }

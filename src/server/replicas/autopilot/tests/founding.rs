@@ -147,7 +147,7 @@ fn seed_with_another_credential_or_name_blocks_a_founding_as_long_as_it_is_a_see
         net.add(1).settings.name = has_other_name.then(|| "new".to_owned());
         net.run(20 * SECOND);
         assert!(net.members().is_empty());
-        assert!(last_log(&net, 1).contains("lead to app-0:1 with another `secret`"), "{}", last_log(&net, 1));
+        assert!(last_log(&net, 1).contains("app-0:1 with a different `secret`"), "{}", last_log(&net, 1));
         net.replicas[0].is_stranger = false;
         net.kill(0);
         net.run(2 * SECOND);
