@@ -50,6 +50,7 @@ impl<T> ServiceHandle<T> {
     fn certificates(&self) -> Result<Arc<Certificates>, String> {
         let certificates = self.0.read().certificates.upgrade();
         certificates
-            .ok_or_else(|| "the server does not run; try again once the service has started, or restart it with the new certificate".to_owned())
+            .ok_or_else(|| "the server does not run at the moment; retry once the service has started, or restart the service with \
+                            the new certificate".to_owned())
     }
 }

@@ -275,7 +275,7 @@ impl<T: Send + Sync + 'static> ServiceHandle<T> {
             if server.node().status().await.is_err() {
                 return Err(server.stopped().await.into());
             }
-            tracing::warn!(error = ?error.to_string(), "the client of the service was closed; its work starts again in a new session");
+            tracing::warn!(error = ?error.to_string(), "the service's client was closed; running `set_up` again in a new session");
             stopping.run_until_cancelled(sleep(back_off.after(began.elapsed()))).await;
             began = Instant::now();
         }
@@ -371,7 +371,7 @@ fn start_unless(
 }
 
 /// Why a service is not ready after its shutdown has begun.
-const STOPS: &str = "the service stops";
+const STOPS: &str = "the service is shutting down";
 
 impl<'a, T> Running<'a, T> {
     fn new(service: &'a ServiceHandle<T>) -> Self {

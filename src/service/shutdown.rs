@@ -55,8 +55,9 @@ impl Drain {
             if timeout(limit - spent, handlers).await.is_err() {
                 tracing::warn!(
                     ?limit,
-                    "the service stops although handlers still run; keep no result of `current` or `client`, or raise the limit \
-                     of `with_drain`. Keep endless responses outside of `drain_layer`"
+                    "drain timed out with handlers still running; shutting down anyway. If requests need more time, raise the `limit` \
+                     of `with_drain`. Otherwise, check for code that holds on to the result of `current()` or `client()` after its \
+                     request, and for endless streaming responses behind `drain_layer`"
                 );
             }
             tasks.abort().await;

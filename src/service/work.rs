@@ -44,7 +44,7 @@ pub(super) async fn lead(client: Client, leadership: Leadership, job: Work<Term>
         let began = Instant::now();
         let Err(error) = catching(async { job(term).await }).await else { return pending().await };
         let pause = back_off.lock().after(began.elapsed());
-        tracing::warn!(error = ?error.to_string(), ?pause, "a job has failed, and starts again");
+        tracing::warn!(error = ?error.to_string(), ?pause, "a job has failed; it will be restarted after a backoff");
         client.report(ShardEvent::JobFailed);
         // The pause is within the term, so that many replicas together do not try more often than one.
         sleep(pause).await;
@@ -113,7 +113,11 @@ async fn serve_in_trials(
         if hands_over.is_cancelled() {
             return Ok(());
         }
-        tracing::warn!(?pause, "`set_up` has not returned, so this replica gives its shards to the others");
+        tracing::warn!(
+            ?pause,
+            "this replica handed its shards off to the other replicas, because `set_up` has still not \
+             returned; it will ask for shards again after a backoff. Check what `set_up` is waiting for"
+        );
         hands_over.run_until_cancelled(timeout(pause, is_set_up.cancelled())).await;
         trial = trial.saturating_mul(2);
         pause = pause.saturating_mul(3);
