@@ -119,11 +119,13 @@ pub enum ConsensusError {
     Config(&'static str),
     /// The storage did not return a snapshot that it had reported, or the snapshot is not one of a `Consensus`.
     #[error(
-        "the snapshot at {0} is missing or of another kind; check that the storage belongs to this server"
+        "the snapshot at {0} is missing or was not written by a `Consensus`; check that the storage belongs to this server"
     )]
     Snapshot(Zxid),
     /// The storage did not return the entries after this zxid, which it had reported as committed.
-    #[error("the storage returned no entries after {0}; check it with the conformance suite")]
+    #[error(
+        "the storage returned no entries after {0}, although it reported them as committed; test it with the conformance suite"
+    )]
     LogGap(Zxid),
     /// The quorum's history conflicts with this server's.
     #[error("{0}. {CONFLICT_HELP}")]
@@ -132,7 +134,9 @@ pub enum ConsensusError {
     #[error("the data has the largest possible epoch, so no server can lead")]
     EpochsExhausted,
     /// The ensemble uses this feature level, which this release does not support.
-    #[error("the ensemble uses feature level {0}; install the release of the other servers")]
+    #[error(
+        "the ensemble uses feature level {0}, which this release does not support; install the release that the other servers run"
+    )]
     FeatureLevel(u16),
 }
 
@@ -141,10 +145,10 @@ pub enum ConsensusError {
 #[non_exhaustive]
 pub enum ProposalError {
     /// The server has no leader.
-    #[error("the server has no leader; propose again once it serves")]
+    #[error("the server has no leader; retry the proposal once it is serving")]
     NotServing,
     /// Too many proposals wait to be committed.
-    #[error("too many proposals are waiting; propose again after the next delivery")]
+    #[error("too many proposals are waiting to be committed; retry after the next entry is delivered")]
     Busy,
     /// The entry does not fit into a message.
     #[error("an entry may have at most {MAX_PAYLOAD_LEN} bytes; split it")]

@@ -28,7 +28,8 @@ impl Logger {
         if let Some(MissingVoters { silent, without_data, .. }) = &missing
             && silent.len() + without_data.len() > 0
         {
-            info!(server = %self.server, ?silent, ?without_data, "the server looks for a leader, and some voters take no part");
+            info!(server = %self.server, ?silent, ?without_data, "the server looks for a leader, and some voters take no part because \
+                                                                  they are unresponsive or may be missing data");
         }
         self.missing = missing;
     }

@@ -12,9 +12,10 @@ use crate::zab::StepDownReason;
 pub enum EnsembleProblem {
     /// Servers in this server's list have data that does not belong to its ensemble.
     #[error(
-        "this server and {} have data of different ensembles, and ignore each other. If both ensembles serve, every lock \
-         can have two holders. Check the `server.` lines. If they are right, decide once for all servers which ensemble to \
-         keep. Stop the servers of the other one, move their data away, and start them with db.autocreate=false",
+        "this server and {} have data from different ensembles, so they are ignoring each other. If both ensembles are serving (split \
+         brain), every lock can have two holders. Check the `server.` lines in the configuration. If they are correct, choose one \
+         ensemble to keep, the same for all servers. Then stop the servers of the other ensemble, move their data aside, and start \
+         them with db.autocreate=false",
         Servers(.servers)
     )]
     #[non_exhaustive]
@@ -24,9 +25,9 @@ pub enum EnsembleProblem {
     },
     /// This server is new or has restored data, and founds no ensemble because there is one already.
     #[error(
-        "this server founds no ensemble, because there is one already: its data is on {}. To keep that ensemble, start \
-         its servers; if this server has restored data, move that away. To give the ensemble up, stop its servers, move \
-         their data away, and restart this server",
+        "this server will not bootstrap an ensemble, because one already exists, with data on {}. To keep that ensemble, start its \
+         servers, and if this server holds restored data, move that data aside. To abandon that ensemble, stop its servers, move \
+         their data aside, and restart this server",
         Servers(.servers)
     )]
     #[non_exhaustive]
@@ -36,8 +37,8 @@ pub enum EnsembleProblem {
     },
     /// This server and others were restored, recovered or imported from different data.
     #[error(
-        "the restored data of this server differs from that of {}. Keep the data of server {newest}, which is the newest. \
-         Stop the others of these servers, move their data away, and start them again: they then get the data from it",
+        "this server and {} were restored from different data. Keep the data on server {newest}, which is the newest. Stop the rest \
+         of these servers, move their data aside, and start them again so that they synchronise from that server",
         Servers(.servers)
     )]
     #[non_exhaustive]
@@ -49,8 +50,9 @@ pub enum EnsembleProblem {
     },
     /// There is no leader, and voters that once had data have started as new servers.
     #[error(
-        "there is no leader, and {} started as new after having had data. Such a server counts only once a leader has \
-         synchronised it. Start the other voters. If they are lost, recover the one server with the newest data",
+        "there is no leader, and {} previously had data but restarted empty. A wiped voter does not count towards a quorum until a \
+         leader has resynchronised it. Start the other voters; if they are permanently lost, recover the ensemble from the one server \
+         with the newest data (see docs/operating/lost-data.md)",
         Servers(.servers)
     )]
     #[non_exhaustive]
@@ -60,8 +62,9 @@ pub enum EnsembleProblem {
     },
     /// The servers have different states, and no quorum agrees. They continue, but take no snapshots. Only the leader reports this.
     #[error(
-        "the states of the servers differ since {zxid} or earlier, and no quorum agrees. Start the servers that are down. If \
-         a machine is not deterministic, correct it. Then restart the servers one by one: each rebuilds its state from its disk"
+        "the servers' states diverged at or before {zxid}, and no quorum agrees on one state. Start any servers that are down. If a \
+         state machine is not deterministic, fix it. Then restart the servers one at a time, so that each rebuilds its state from \
+         disk"
     )]
     #[non_exhaustive]
     StatesDiffer {
@@ -70,9 +73,10 @@ pub enum EnsembleProblem {
     },
     /// The seeds of this replica lead to another ensemble, or those of another ensemble lead here. Both continue.
     #[error(
-        "the `seeds` connect this replica with another ensemble, at {}. If both are of one service, every lock and shard can \
-         have two holders: decide once for all replicas which ensemble to keep, stop the replicas of the other one, move their \
-         directories away, and start them with `may_found(false)`. Otherwise correct the `seeds`",
+        "the `seeds` connect this replica to a second ensemble, at {}. If both ensembles belong to the same service (split brain), \
+         every lock and shard can have two holders. In that case, choose one ensemble to keep, the same for all replicas; then stop \
+         the replicas of the other ensemble, move their data directories aside, and start them with `may_found(false)`. If they \
+         belong to different services, correct the `seeds`",
         .addresses.join(", ")
     )]
     #[non_exhaustive]
@@ -82,8 +86,8 @@ pub enum EnsembleProblem {
     },
     /// Replicas were started with another number of voters than the ensemble has, and no call of `set_voters` explains that.
     #[error(
-        "the ensemble is set to {voters} voters, but {} started with another number of `voters`. Start all replicas with the \
-         same number. If they all have it already, call `set_voters` with it",
+        "the ensemble is configured for {voters} voters, but {} started with a different `voters` setting. Start all replicas with \
+         the same value. If they already have the same value, call `set_voters` to apply it to the ensemble",
         Servers(.servers)
     )]
     #[non_exhaustive]
@@ -95,8 +99,8 @@ pub enum EnsembleProblem {
     },
     /// Fewer replicas run than should vote, so the ensemble survives fewer failures.
     #[error(
-        "only {present} replicas run, but {voters} should vote, so the ensemble survives fewer failures. Start more replicas, \
-         or lower the number with `voters` or `set_voters`"
+        "only {present} replicas are connected, but the ensemble is configured for {voters} voters, so it tolerates fewer failures \
+         than intended. Start more replicas, or lower the voter count with `voters` or `set_voters`"
     )]
     #[non_exhaustive]
     TooFewReplicas {
@@ -107,8 +111,8 @@ pub enum EnsembleProblem {
     },
     /// The state of a machine cannot be cloned, encoded or read back. The server continues without snapshots.
     #[error(
-        "the state of the machine {name:?} cannot be saved: {cause:?}. The server continues, but takes no snapshots, so its log \
-         grows{}. Correct the program and roll it out; the next snapshot then follows by itself",
+        "the state of the machine {name:?} cannot be saved: {cause:?}. The server keeps running but takes no snapshots, so its log is \
+         growing{}. Roll out a fixed build; snapshots then resume automatically",
         .free_bytes.map(|bytes| format!(" ({} MiB of the disk are free)", bytes >> 20)).unwrap_or_default()
     )]
     #[non_exhaustive]
@@ -122,8 +126,8 @@ pub enum EnsembleProblem {
     },
     /// The `Default` of a new machine has panicked, or the conversion to its next type. Only the leader reports this.
     #[error(
-        "version {version} of the machine {name:?} does not take effect, because its state cannot be created or converted: \
-         {cause:?}. Nothing was changed. Roll out a corrected program, or the one before"
+        "version {version} of the machine {name:?} cannot be activated, because its state cannot be created or converted: {cause:?}. \
+         Nothing was changed. Roll out a fixed build, or roll back to the previous one"
     )]
     #[non_exhaustive]
     VersionFails {
@@ -136,9 +140,9 @@ pub enum EnsembleProblem {
     },
     /// Within the last minute, this server has found that its replies differ from those of the others.
     #[error(
-        "replies of the machines {names:?} differ between this server and others. That is harmless in the rollout of a changed \
-         text, and the servers compare their states to make sure. If it lasts, sort the collections in the replies, and check \
-         that `apply` is deterministic"
+        "the state machines {names:?} returned different replies on this server than on others. This is harmless while you roll out a \
+         build that only changes the text of a reply, and the servers compare their states to make sure. If it persists, sort any \
+         collections in the replies, and check that `apply` is deterministic"
     )]
     #[non_exhaustive]
     RepliesDiffer {
@@ -147,9 +151,9 @@ pub enum EnsembleProblem {
     },
     /// This server's machines differ from those of a quorum with another release. It continues without snapshots.
     #[error(
-        "since {zxid}, the machines of this server differ from those of a quorum that runs another release. It continues, but \
-         takes no snapshots. If the new release has changed `apply` without a branch on the version, go back to the one \
-         before. If it has only changed replies or the fields of the state, complete the rollout"
+        "since {zxid}, this server's state machines have differed from those of a quorum that runs a different release. The server \
+         keeps running but takes no snapshots. If the new release changed `apply` without a branch on the version, roll back to the \
+         previous release. If it only changed replies or the fields of the state, complete the rollout"
     )]
     #[non_exhaustive]
     MachinesDiffer {
@@ -158,8 +162,8 @@ pub enum EnsembleProblem {
     },
     /// At the last comparison, this server's machines had the same items as those of the others, but a list in another order.
     #[error(
-        "a list in the state of the machines {names:?} has another order on this server than on others, so their answers can \
-         differ. Check that neither `apply` nor a conversion fills a list from a HashMap or HashSet, and that a changed `apply` \
+        "a list in the state of the machines {names:?} is in a different order on this server than on others, so their replies can \
+         differ. Check that neither `apply` nor a conversion fills a list from a HashMap or HashSet, and that any change to `apply` \
          branches on the version. Then sort the list with a command or a conversion"
     )]
     #[non_exhaustive]
@@ -169,8 +173,8 @@ pub enum EnsembleProblem {
     },
     /// This server's disk is full, and its log lives on the reserve.
     #[error(
-        "the disk is full: free up space in {location}, or delete znodes. Writes that create or change znodes are refused unless \
-         a quorum of servers still has disk space"
+        "the disk is full: free up space in {location}, or delete znodes. Writes that create or change znodes are rejected unless a \
+         quorum of servers still has disk space"
     )]
     #[non_exhaustive]
     DiskFull {
@@ -179,8 +183,8 @@ pub enum EnsembleProblem {
     },
     /// A call of this server's storage has been running for five seconds or more.
     #[error(
-        "the disk hangs: {operation} in {location} does not finish. Check the disk. The server stops once `storage_timeout` is \
-         over"
+        "the disk hangs: {operation} in {location} has not completed. The server will stop if this lasts longer than \
+         `storage_timeout`. Check the disk"
     )]
     #[non_exhaustive]
     DiskHangs {
@@ -191,8 +195,8 @@ pub enum EnsembleProblem {
     },
     /// A client of this server cannot decode a live configuration.
     #[error(
-        "the configuration in {path:?} cannot be decoded: {cause:?}. Running processes keep their last value, but those that start \
-         use the initial one. Correct the node"
+        "the configuration in {path:?} cannot be decoded: {cause:?}. Running processes keep their last valid value, but newly started \
+         ones use the initial value. Write a valid value to the znode"
     )]
     #[non_exhaustive]
     InvalidConfig {
@@ -203,8 +207,8 @@ pub enum EnsembleProblem {
     },
     /// A client of this server uses a live configuration whose node was deleted.
     #[error(
-        "the configuration in {path:?} was deleted. Running processes keep their last value, but those that start use the \
-         initial one. Create the node again"
+        "the configuration in {path:?} was deleted. Running processes keep their last value, but newly started ones use the initial \
+         value. Recreate the znode"
     )]
     #[non_exhaustive]
     DeletedConfig {
@@ -213,8 +217,9 @@ pub enum EnsembleProblem {
     },
     /// This server could not lead, and sat out while another one took over. It reports that until it has served for a minute.
     #[error(
-        "server {server} could not lead, and another server has taken over: {cause}. Check its disk, and whether its network loses \
-         large packets, as with a wrong MTU. If its log warns of a long step, lower `maxRequestWork` instead"
+        "server {server} could not lead, and another server has taken over: {cause}. Check the disk of the failed leader, and whether \
+         its network drops large packets, as it does with an MTU mismatch. If its log warns that a step took longer than the sync \
+         timeout, lower `maxRequestWork` instead"
     )]
     #[non_exhaustive]
     CannotLead {
@@ -225,8 +230,9 @@ pub enum EnsembleProblem {
     },
     /// Heartbeats pass between this server and another, but requests or entries do not.
     #[error(
-        "large frames from server {from} do not reach server {to}, although small ones do. Check the MTU of both and of the \
-         network between them, and any limit on the size of messages. A server with such a link to its leader serves no clients"
+        "large frames from server {from} do not reach server {to}, although small ones do. A server cannot serve clients while its \
+         link to the leader has this fault. Check the MTU on both servers and on the network between them, and any limit on message \
+         size"
     )]
     #[non_exhaustive]
     LargeFramesLost {
@@ -237,8 +243,8 @@ pub enum EnsembleProblem {
     },
     /// Two members run, but do not reach each other. Only the leader reports this, for one link at a time.
     #[error(
-        "the link between server {server} and server {other} does not work, although both run. Check their addresses, \
-         firewalls, routes and MTU. While one of them leads, the other serves no clients"
+        "the link between server {server} and server {other} is down, although both servers are running. While one of them is the \
+         leader, the other cannot serve clients. Check their addresses, firewalls, routes and MTU"
     )]
     #[non_exhaustive]
     LinkBroken {
@@ -249,8 +255,9 @@ pub enum EnsembleProblem {
     },
     /// The leader's links delay every write, and a follower's would not. Only the leader reports this.
     #[error(
-        "the links of the leader, server {leader}, are much slower than those of server {faster}, or lose more. Check its network \
-         and its CPU. To move the leadership, restart it or set leaderGivesWay=true, which is the default of embedded servers"
+        "the leader, server {leader}, has much slower or lossier links than server {faster}, which delays every write. Check the \
+         leader's network and CPU. To transfer leadership, restart the leader or set leaderGivesWay=true (the default for embedded \
+         servers)"
     )]
     #[non_exhaustive]
     SlowLeader {
@@ -261,8 +268,8 @@ pub enum EnsembleProblem {
     },
     /// Wall clocks are more than ten seconds apart. The leader reports this, and so does each of the servers.
     #[error(
-        "the wall clock of {} agrees with no majority of the voters. Check NTP. Meanwhile a majority's clocks bound the time of \
-         writes, and decide when TTL nodes expire",
+        "the wall clock of {} agrees with no majority of the voters. Until this is fixed, the clocks of a majority bound the \
+         timestamps of writes and decide when TTL nodes expire. Check NTP",
         Servers(.servers)
     )]
     #[non_exhaustive]
@@ -281,8 +288,9 @@ pub enum EnsembleProblem {
     },
     /// The files of this server were deleted, moved or replaced while it runs. It still has all data in memory.
     #[error(
-        "files in {location} were deleted, moved or replaced, so this server loses its data when it stops. Save a backup now. If a quorum \
-         of servers still has its files, then restart this server with an empty directory. Otherwise restore that backup"
+        "files in {location} were deleted, moved or replaced while this server was running, so it will lose its data when it stops. \
+         Save a backup now. Then, if a quorum of servers still has intact files, restart this server with an empty directory; \
+         otherwise, restore that backup"
     )]
     #[non_exhaustive]
     FilesDeleted {
@@ -291,8 +299,8 @@ pub enum EnsembleProblem {
     },
     /// A certificate of this server has expired, or an intermediate certificate in its chain. The readiness does not depend on that.
     #[error(
-        "the certificate for {peers} has expired at {date}. Open connections continue, but new ones can fail. Renew \
-         the certificate, or the intermediate certificate in its chain that expired at that time"
+        "the certificate for {peers} has expired at {date}. Existing connections stay open, but new ones can fail. Renew the \
+         certificate, or the intermediate certificate in its chain that expired at that time"
     )]
     #[non_exhaustive]
     CertificateExpired {

@@ -349,7 +349,7 @@ impl Protocol {
         };
         if !self.own.members.contains(&leader) || self.own.is_removed {
             self.wants_election = true;
-            return self.set_role(now, Role::Looking, None, "the leader has ended its leadership", notices);
+            return self.set_role(now, Role::Looking, None, "the leader stepped down", notices);
         }
         let epoch = self.zab.current_epoch();
         self.election.set_quorum(self.zab.quorum().clone());
@@ -410,7 +410,13 @@ impl Protocol {
     pub(crate) fn update_role(&mut self, now: Time, notices: &mut Notices) {
         let role = self.learner_role();
         if matches!(self.own.role, Role::Following | Role::Observing) && self.own.role != role {
-            self.set_role(now, role, self.zab.leader(), "it gained or lost its right to vote", notices);
+            self.set_role(
+                now,
+                role,
+                self.zab.leader(),
+                "it was promoted to voter or demoted to observer",
+                notices,
+            );
         }
     }
 

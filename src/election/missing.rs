@@ -21,9 +21,10 @@ impl fmt::Display for MissingVoters {
         let Self { silent, without_data, voter_count } = self;
         if without_data.len() == *voter_count {
             return f.write_str(
-                "no server can be elected, because each has no data or may have lost some. If the ensemble is new, format the \
-                 directory of each server: with `FileStorage::format`, or for the program `quorate` by creating a file \
-                 `initialize` in dataDir, or with db.autocreate=true for one start. If there was data, restore it. If the servers were started without a vote, restart them with one",
+                "no server can be elected, because every voter has no data or may have lost some. If the ensemble is new, format the \
+                 directory of each server: call `FileStorage::format` or, for the `quorate` binary, create a file `initialize` in \
+                 dataDir or set db.autocreate=true for one startup. If the ensemble had data, restore it. If the servers were started \
+                 without a vote (`--no-vote` or `waits_for_sync`), restart them without that option",
             );
         }
         f.write_str("there is no leader")?;

@@ -134,10 +134,10 @@ pub enum StepDownReason {
     #[error("server {0} has a more recent history")]
     LessRecent(ServerId),
     /// The 32-bit epoch numbers are exhausted.
-    #[error("no epoch is left; the ensemble must be rebuilt from a snapshot")]
+    #[error("the epoch numbers are exhausted; the ensemble must be rebuilt from a snapshot")]
     EpochsExhausted,
     /// This server must not lead: it may have lost acknowledged data, or it has no vote.
-    #[error("this server must not lead")]
+    #[error("this server must not lead, because it is not a voter or may have lost data")]
     MustNotLead,
     /// This server's disk hangs while the disks of other servers work.
     #[error("the disk hangs; this server neither leads nor follows until the disk responds")]
@@ -146,23 +146,23 @@ pub enum StepDownReason {
     #[error("the leader was silent for too long")]
     LeaderSilent,
     /// The leader's process no longer runs.
-    #[error("the leader's process no longer runs")]
+    #[error("the leader's process has exited")]
     LeaderProcessEnded,
     /// The leader no longer leads, or has given up its bid.
-    #[error("the leader no longer leads")]
+    #[error("the leader is no longer leading")]
     LeaderNotLeading,
     /// The leader has ended its leadership, and the given server leads next.
-    #[error("the leader hands over to server {0}")]
+    #[error("the leader is transferring leadership to server {0}")]
     HandedOver(ServerId),
     /// This server's history contradicts that of a quorum. The conflict is recorded durably, and this server
     /// stops permanently.
     #[error("{0}. {CONFLICT_HELP}")]
     Conflict(Conflict),
     /// The leader refuses this server.
-    #[error("the leader refuses this server: {0:?}")]
+    #[error("the leader rejected this server: {0:?}")]
     Refused(JoinRefusal),
     /// The leader hears a quorum, but entries or requests do not get through.
-    #[error("the other servers answer, but entries or requests do not get through")]
+    #[error("the other servers are responding, but log entries or requests are not getting through")]
     NoProgress,
 }
 
@@ -226,7 +226,7 @@ pub enum ProposeError {
     #[error("this server is not an established leader; retry when one is elected")]
     NotLeading,
     /// The epoch's zxid counter is exhausted. The leader starts the next epoch.
-    #[error("the epoch has no counter left; retry when the next epoch is established")]
+    #[error("the epoch's zxid counter is exhausted; retry when the next epoch is established")]
     CounterExhausted,
     /// The payload does not fit into a message.
     #[error("a payload may have at most {MAX_PAYLOAD_LEN} bytes; split it")]
@@ -241,7 +241,7 @@ pub enum ForwardError {
     #[error("this server is not synced with a leader; retry when it is")]
     NotSynced,
     /// Too many requests already wait for the leader.
-    #[error("too many requests wait for the leader; retry when it has processed some")]
+    #[error("too many requests are waiting for the leader; retry when it has processed some")]
     Full,
 }
 
