@@ -8,9 +8,9 @@ use crate::types::Zxid;
 pub enum MachineError {
     /// The ensemble has a machine, or has had a version of one, that this server's program lacks.
     #[error(
-        "the data needs version {version} of the machine {name:?}, which this program lacks. Nothing was changed. Start a \
-         program that has it. If this program's type can run that version, lower its `OLDEST_VERSION`. If the other servers \
-         serve with this program, move this server's data away instead: with an empty directory, it joins them"
+        "the data needs version {version} of the machine {name:?}, which this build does not include. Nothing was changed. Start a \
+         build that includes it or, if this build's type can run that version, lower its `OLDEST_VERSION`. If the other servers are \
+         serving with this same build, move this server's data aside instead, so that it rejoins them with an empty directory"
     )]
     #[non_exhaustive]
     Missing {
@@ -21,9 +21,9 @@ pub enum MachineError {
     },
     /// The machine panicked while it handled a transaction. That repeats at every start.
     #[error(
-        "the machine {name:?} panicked at {zxid} on {input}: {message:?}. Start a corrected program. If all servers have \
-         stopped here, you can instead start all with `skip_commands(Zxid::from_u64({:#x})..=Zxid::from_u64({:#x}))`; use the \
-         largest end that any of them names",
+        "the machine {name:?} panicked at {zxid} on {input}: {message:?}. Start a fixed build. If all servers stopped at this \
+         command, you can instead start them all with `skip_commands(Zxid::from_u64({:#x})..=Zxid::from_u64({:#x}))`; if they report \
+         different ranges, use the one with the largest end on all of them",
         .zxid.as_u64(),
         .last.as_u64()
     )]
@@ -42,9 +42,7 @@ pub enum MachineError {
     },
     /// The program cannot decode a saved state, or make a conversion that has worked for the leader. In the simulator, also a state
     /// that cannot be saved.
-    #[error(
-        "the state of the machine {name:?} at {zxid} cannot be {action}: {cause:?}. Start a corrected program"
-    )]
+    #[error("the state of the machine {name:?} at {zxid} cannot be {action}: {cause:?}. Start a fixed build")]
     #[non_exhaustive]
     State {
         /// The name of the machine.
@@ -58,10 +56,10 @@ pub enum MachineError {
     },
     /// This server's state differs from that of a quorum, and the ensemble has these machines.
     #[error(
-        "the state of this server at {zxid} differs from that of a quorum. Check that the machines {names:?} use no clock, no \
-         random numbers and no order of a HashMap, that they serialize all fields, and that a changed `apply` branches on the \
-         version in its `Context`. If a new program is at fault, start the one before. Otherwise move this server's data away: it \
-         gets the quorum's"
+        "the state of this server at {zxid} differs from that of a quorum. Check that the state machines {names:?} do not depend on a \
+         clock, random numbers or HashMap iteration order, that they serialize all fields, and that any change to `apply` branches on \
+         the version in its `Context`. If a new build is at fault, roll back to the previous one. Otherwise, move this server's data \
+         aside and restart it, so that it resynchronises from the quorum"
     )]
     #[non_exhaustive]
     Diverged {
@@ -85,9 +83,9 @@ pub enum MachineError {
     },
     /// The program cannot decode all of a committed command.
     #[error(
-        "this program is too old for the machine {name:?}: it does not understand {input} at {zxid}. Nothing was changed. \
-         Start the program that the other servers run. If this one is newer, give its command back the variant or field that \
-         it has lost"
+        "this build is too old for the machine {name:?}: it does not understand {input} at {zxid}. Nothing was changed. Start the \
+         build that the other servers run. If this build is actually newer, restore the variant or field that was removed from its \
+         command type"
     )]
     #[non_exhaustive]
     NotUnderstood {

@@ -69,7 +69,9 @@ impl Machines {
     pub fn with_upgrade<Old: Machine, New: Machine + From<Old>>(self, name: &str) -> Self {
         self.add::<New>(name, Some(Old::VERSION), |old| {
             let old = old.map(|old| (old as Box<dyn Any>).downcast::<Old>()).transpose();
-            let old = old.map_err(|_| "another type has the version that it upgrades".to_owned())?;
+            let old = old.map_err(|_| {
+                "the version that it upgrades from is registered with a different type".to_owned()
+            })?;
             Ok(Box::new(guarded(|| old.map_or_else(New::default, |old| New::from(*old)))?))
         })
     }
@@ -149,7 +151,7 @@ impl Machines {
         {
             return Some((
                 name.to_string(),
-                "to hold or remove it, the program must have it; add it, or correct the name",
+                "to hold or remove a machine, the build must have it registered; add the machine, or correct the name",
             ));
         }
         offers.iter().find_map(|Offer { name, version, upgrades }| {
@@ -158,9 +160,11 @@ impl Machines {
             let is_name = name.len() <= MAX_NAME_LEN
                 && ZnodePath::parse(node_of(name)).is_ok_and(|node| node.name() == &**name);
             let problem = match *upgrades {
-                _ if !is_name => "its name must be that of a node, with at most 255 bytes",
+                _ if !is_name => "its name must be a valid znode name of at most 255 bytes",
                 Some(old) if old >= *version => "its upgrade needs a higher `VERSION`",
-                Some(old) if count(old) == 0 => "add the version that it upgrades as well",
+                Some(old) if count(old) == 0 => {
+                    "the version that it upgrades from is not registered; add that version as well"
+                }
                 _ if self.program.offer_for(name, *version).is_none() => {
                     "its `OLDEST_VERSION` is above its `VERSION`"
                 }

@@ -152,8 +152,8 @@ pub enum PeerError {
     },
     /// The server is configured to run alone, but its data belongs to an ensemble with these other voters.
     #[error(
-        "this server is configured to run alone, but its data belongs to an ensemble with {}. Nothing was changed. Restore \
-         the list of servers in its configuration",
+        "this server is configured to run alone, but its data belongs to an ensemble with {}. Nothing was changed. Restore the \
+         ensemble's membership in this server's configuration",
         Servers(.0)
     )]
     NotAlone(Vec<ServerId>),

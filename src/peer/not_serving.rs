@@ -9,15 +9,16 @@ use super::EnsembleProblem;
 #[derive(Clone, PartialEq, Eq, Debug, Error)]
 pub(crate) enum NotServing {
     #[error(
-        "this server is not a member; if it was removed from the ensemble, stop it, add it again, or move its data away"
+        "this server is not a member; if it was removed from the ensemble, either stop it, add it back, or move its data aside"
     )]
     NotAMember,
     #[error("{0}")]
     NoLeader(MissingVoters),
     /// There is no leader, and this server does not vote.
     #[error(
-        "{}. This server may have lost data: {cause}. If the voters with intact data are no quorum, start a new ensemble from the \
-         newest data: with `quorate recover --accept-loss`, or for an embedded server with `backup::rescue` or `backup::Survivor`",
+        "{}. This server may have lost data: {cause}. If the voters with intact data cannot form a quorum, bootstrap a new ensemble \
+         from the newest data: run `quorate recover --accept-loss` or, for an embedded server, use `backup::rescue` or \
+         `backup::Survivor`",
         without_advice(.missing)
     )]
     MayHaveLostData { missing: MissingVoters, cause: String },
@@ -40,19 +41,20 @@ pub(crate) enum NotServing {
     /// There is no leader, and the data of other servers is in the way.
     #[error("{1} ({0})")]
     OtherData(MissingVoters, EnsembleProblem),
-    #[error("the server loads its data, or its disk hangs")]
+    #[error("the server is still loading its data, or its disk is not responding")]
     AwaitsDisk,
-    #[error("this server was elected, and synchronises the others")]
+    #[error("this server was elected leader, and is synchronising its followers")]
     Elected,
-    #[error("this server gets the data of server {0}")]
+    #[error("this server is synchronising with the leader, server {0}")]
     Joining(ServerId),
     #[error("{0}")]
     LargeFramesLost(EnsembleProblem),
     #[error(
-        "it is far behind the leader, and serves no clients until it has caught up; check its disk, CPU and link"
+        "it is far behind the leader, and will not serve clients until it has caught up; check its disk, its CPU and its link to the \
+         leader"
     )]
     FarBehind,
-    #[error("this server waits until its machines have been compared with those of a quorum")]
+    #[error("this server is waiting for its state machines to be verified against a quorum")]
     ComparesMachines,
 }
 

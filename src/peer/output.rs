@@ -94,8 +94,8 @@ pub enum Output {
 }
 
 /// The advice that error messages give to the operator when the in-memory state is corrupted.
-const REBUILD: &str = "Restart this server: it rebuilds its state from its disk. If this happens again, check the machine's \
-                       memory, and restore this server from the others. Never restore more than a minority of the servers";
+const REBUILD: &str = "Restart this server so that it rebuilds its state from disk. If this happens again, test the host's memory, \
+                       and restore this server from the others. Never restore more than a minority of the servers";
 
 /// Why a peer halts permanently.
 #[derive(Clone, PartialEq, Eq, Debug, Error)]
@@ -104,8 +104,7 @@ pub enum Halt {
     /// The state of this server differs from that of a quorum at the same zxid. The cause is faulty software or faulty
     /// memory. The server's log and snapshots are intact.
     #[error(
-        "the state of this server at {zxid} differs from that of a quorum: its memory or its software has \
-         failed. {REBUILD}"
+        "the state of this server at {zxid} differs from that of a quorum, because of faulty memory or a software bug. {REBUILD}"
     )]
     Diverged {
         /// The zxid of the compared states.
@@ -138,8 +137,8 @@ pub enum Halt {
     },
     /// The largest epoch has been used, so no leader can begin another one.
     #[error(
-        "the data has the largest possible epoch, so no server can lead. It was probably restored or imported from a \
-         faulty file; use another one"
+        "the data has the largest possible epoch, so no server can lead. It was probably restored or imported from a corrupt file; \
+         restore or import from a different file"
     )]
     EpochsExhausted,
     /// A machine of the host is missing, has panicked, or is not deterministic.
@@ -150,8 +149,8 @@ pub enum Halt {
 /// The ensemble uses a feature level that this server does not support. Nothing was changed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Error)]
 #[error(
-    "the ensemble uses feature level {level}, but this server supports only {supported}. Nothing was changed. Install a \
-     release that supports level {level}, such as that of the other servers"
+    "the ensemble uses feature level {level}, but this server supports only {supported}. Nothing was changed. Install a release that \
+     supports level {level}, such as the one that the other servers run"
 )]
 pub struct UnsupportedLevel {
     /// The level that the ensemble uses.

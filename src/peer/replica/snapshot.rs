@@ -155,7 +155,7 @@ pub enum RestoreError {
         found: u64,
     },
     /// A record is damaged.
-    #[error("a record of the snapshot is damaged: {0}")]
+    #[error("a snapshot record is corrupt: {0}")]
     Record(#[from] CodecError),
     /// The snapshot ends too early.
     #[error("the snapshot is incomplete")]
