@@ -122,7 +122,7 @@ impl ClusterGuard {
         if frames.is_power_of_two() {
             tracing::warn!(
                 %from, %other, own = %self.cluster, frames = *frames,
-                "dropped frames with another cluster id; give the servers of one ensemble the same id"
+                "dropped frames from a server with a different cluster id; configure the same cluster id on all servers of the ensemble"
             );
         }
     }

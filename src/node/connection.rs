@@ -38,7 +38,7 @@ pub trait Connector: Send + Sync {
 pub enum OpenError {
     /// The server has stopped: its future has ended or was dropped. The connector may be pointed at a restarted server
     /// later; see [`NodeConnector::set_node`](super::NodeConnector::set_node).
-    #[error("the server has stopped; connect to another, or start it again")]
+    #[error("the server has stopped; connect to a different server, or restart this one")]
     Stopped,
     /// The server has stopped, and this connector can never be pointed at a restarted one. A
     /// [`Client`](crate::client::Client) removes the connector, and ends if that was its last connector.
@@ -47,10 +47,12 @@ pub enum OpenError {
     )]
     PermanentlyStopped,
     /// The server has reached its limit of connections.
-    #[error("the server has reached its limit of connections; connect to another, or raise the limit")]
+    #[error("the server has reached its connection limit; connect to a different server, or raise the limit")]
     Full,
     /// The server is still reading its snapshot and log, and cannot resume a session yet.
-    #[error("the server is still reading its data; connect to another, or try again later")]
+    #[error(
+        "the server is still loading its snapshot and log; connect to a different server, or retry later"
+    )]
     Recovering,
 }
 
@@ -509,7 +511,7 @@ pub enum Undeliverable {
     #[error("the client reads its replies and events too slowly")]
     Full,
     /// The client is gone.
-    #[error("the client is gone")]
+    #[error("the client has disconnected")]
     Gone,
 }
 

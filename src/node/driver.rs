@@ -400,7 +400,8 @@ impl Driver {
             if let Some(outbound) = self.clients.remove(&client) {
                 tracing::info!(
                     server = %self.server, ?client, unsent,
-                    "a client was disconnected: the unsent bytes of all clients exceed the limit"
+                    "a client was disconnected to free memory: the unsent replies and events of all clients exceed \
+                     `NodeConfig::unsent_len`, and this client had the largest backlog"
                 );
                 outbound.cut_off();
             }
@@ -422,7 +423,10 @@ impl Driver {
         self.call_storage(now, "writing the commit position", |storage| async move {
             if let Err(error) = storage.write(batch).await {
                 // Harmless: the log has an earlier commit position, and the server learns the rest from the next leader.
-                tracing::warn!(%error, "the last commit position could not be written");
+                tracing::warn!(
+                    %error,
+                    "failed to write the commit position at shutdown; this is harmless, because the server learns it from the next leader"
+                );
             }
             Ok(Completion::Done)
         });

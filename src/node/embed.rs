@@ -20,6 +20,8 @@ pub enum EmbedError {
     #[error(transparent)]
     Transport(#[from] TransportError),
     /// The operating system provided no entropy, or no thread.
-    #[error("the operating system provided no entropy or no thread ({0}); check its limits")]
+    #[error(
+        "the operating system failed to provide random bytes or to start a thread ({0}); check the resource limits of the process"
+    )]
     System(#[from] io::Error),
 }

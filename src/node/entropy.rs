@@ -10,7 +10,7 @@ pub fn entropy() -> io::Result<[u8; 32]> {
     #[cfg(target_os = "unknown")]
     return Err(io::Error::new(
         io::ErrorKind::Unsupported,
-        "this target has no entropy; take the seed from its host",
+        "this target has no source of entropy; obtain the seed from the host environment",
     ));
     #[cfg(not(target_os = "unknown"))]
     {

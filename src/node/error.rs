@@ -12,7 +12,10 @@ pub enum NodeError {
     #[error("the storage failed: {0}")]
     Storage(#[from] StorageError),
     /// The snapshot in the storage cannot be restored. Nothing was changed.
-    #[error("the snapshot at {zxid} cannot be restored: {cause}; remove it, or let the quorum send another")]
+    #[error(
+        "the snapshot at {zxid} cannot be restored: {cause}; remove that snapshot or, if the other servers have a quorum, move this \
+         server's data directory aside so that it resynchronises from them"
+    )]
     Restore {
         /// The zxid of the snapshot.
         zxid: Zxid,
@@ -21,8 +24,8 @@ pub enum NodeError {
     },
     /// The storage did not return the requested piece of a snapshot. Nothing was changed.
     #[error(
-        "the storage did not return the snapshot at {zxid} from offset {offset}; check the storage with the \
-         conformance suite"
+        "the storage did not return the snapshot at {zxid} from offset {offset}; if it is a custom storage, test it with the conformance \
+         suite"
     )]
     SnapshotGap {
         /// The zxid of the snapshot.
@@ -31,7 +34,10 @@ pub enum NodeError {
         offset: u64,
     },
     /// The storage did not return entries that it had reported as committed. Nothing was changed.
-    #[error("the storage returned no entries after {after}; check it with the conformance suite")]
+    #[error(
+        "the storage returned no entries after {after}, although it reported later entries as committed; if it is a custom storage, test \
+         it with the conformance suite"
+    )]
     LogGap {
         /// The zxid of the last entry that was read.
         after: Zxid,
@@ -44,7 +50,9 @@ pub enum NodeError {
     Halted(#[from] Halt),
     /// The transport was closed while the server was running, or the runtime of the transport has ended. Start the server again
     /// with an open transport.
-    #[error("the transport was closed, or its runtime has ended; start the server again with an open one")]
+    #[error(
+        "the transport was closed, or its runtime has shut down; restart the server with a new transport"
+    )]
     TransportClosed,
 }
 

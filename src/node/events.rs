@@ -86,7 +86,11 @@ pub(super) fn trace(server: ServerId, event: &PeerEvent) {
             info!(%server, ?role, ?leader, %reason, "the server changed its role");
         }
         PeerEvent::DiskHangs => {
-            warn!(%server, "the disk hangs, so this server does not serve until the disk responds; check the disk");
+            warn!(
+                %server,
+                "the disk hangs: a storage operation has not completed, so this server stops serving clients until the disk responds; \
+                 check the disk"
+            );
         }
         PeerEvent::Elected { leader, round } => info!(%server, %leader, round, "a leader was elected"),
         PeerEvent::Serving { epoch } => info!(%server, %epoch, "the server serves clients"),
@@ -107,8 +111,9 @@ pub(super) fn trace(server: ServerId, event: &PeerEvent) {
         PeerEvent::LinkReset { peer, reason } => info!(%server, %peer, reason, "a link was lost"),
         PeerEvent::StatesDiffer { zxid, digests } => error!(
             %server, %zxid, ?digests,
-            "the states of the servers differ, and no majority agrees; start the servers that are down, check that \
-             your machines are deterministic, or restart the running servers one by one: each rebuilds its state from its disk",
+            "the servers' states have diverged, and no majority agrees on one state, so snapshots are suspended. Start any servers that \
+             are down, and check that your state machines are deterministic. If no server is down, restart the servers one at a time, so \
+             that each rebuilds its state from disk",
         ),
         PeerEvent::TooManyEvents { limit, disconnected } => warn!(
             %server, limit, disconnected,
@@ -118,29 +123,31 @@ pub(super) fn trace(server: ServerId, event: &PeerEvent) {
         PeerEvent::ApplyFailed { zxid } => {
             warn!(
                 %server, %zxid,
-                "a transaction does not fit the state of this server; the next comparison of states shows \
-                 which server is wrong"
+                "a committed transaction could not be applied, so the state of either this server or the leader is incorrect; the next \
+                 comparison of state digests will show which"
             );
         }
         PeerEvent::FeatureLevelRaised { level } => {
-            info!(%server, level, "the ensemble uses a new feature level; older releases can no longer join");
+            info!(%server, level, "the ensemble raised its feature level; releases that do not support this level can no longer join");
         }
         PeerEvent::NewVoters { voters } => info!(%server, %voters, "the voters of the ensemble have changed"),
         PeerEvent::OutdatedList { voters } => warn!(
             %server, %voters,
-            "the servers are configured with a list of members that was replaced since; nothing was changed. Update \
-             their `server.` lines. To return to that list, request the change, for example with `quorate join`"
+            "ignored an outdated membership in the servers' configuration, because a later membership change replaced it. Update the \
+             `server.` lines to the current membership. To return to the configured one instead, request a membership change, for \
+             example with `quorate join`"
         ),
         PeerEvent::BecameStandalone { .. } => {}
         PeerEvent::PeerLostWrites { peer, tip, acknowledged } => warn!(
             %server, %peer, %tip, %acknowledged,
-            "a peer lacks writes that it has acknowledged; was its disk restored from an older image? The peer counts towards a \
-             quorum again once it is synced. Syncing needs a quorum of other servers, so start those that are down. If too few are \
-             left, see docs/operating/lost-data.md; after a restore of all voters from volume snapshots, follow \"Files were copied\" there"
+            "a peer is missing writes that it previously acknowledged, possibly because its disk was restored from an older image. It \
+             does not count towards a quorum until it has been resynchronised, which requires a quorum of the other servers, so start \
+             any that are down. If too few are left, see docs/operating/lost-data.md; if all voters were restored from volume snapshots, \
+             follow \"Files were copied\" on that page"
         ),
         // The driver logs the `EnsembleProblem`, which says what to do.
         PeerEvent::OtherEnsemble { peer, own, other } => {
-            error!(%server, %peer, %own, %other, "this server and the peer have data of different ensembles");
+            error!(%server, %peer, %own, %other, "this server and the peer have data from different ensembles");
         }
         PeerEvent::PeerMisbehaved { peer, what } => {
             warn!(%server, %peer, %what, "a peer violated the protocol")

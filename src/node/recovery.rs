@@ -32,7 +32,7 @@ pub(super) async fn recover(
         handle_lost_entry(lost, server, &mut recovered, &storage.location());
     }
     if let Some(cause) = loss_to_report(&recovered) {
-        tracing::warn!(%server, "this server may have lost data, and votes only once a leader has synchronised it: {cause}");
+        tracing::warn!(%server, "this server may have lost data, so it does not vote until a leader has synchronised it: {cause}");
     }
     tracing::info!(
         %server,
@@ -49,21 +49,22 @@ pub(super) async fn recover(
         match config.peer.founding.founders.with_storage(&recovered.disk_state) {
             // A replica that has lost its directory has lost its id too, and so its vote.
             Founders::Majority if config.peer.list_is_only_initial => {
-                tracing::info!(%server, "this replica is a founder of a new ensemble");
+                tracing::info!(%server, "this replica is bootstrapping a new ensemble");
             }
             Founders::Majority => tracing::warn!(
                 %server,
-                "this server has no data, and votes in elections. That is correct in a new ensemble. If the server had data before, \
-                 the ensemble could lose acknowledged writes: stop the server and check whether its directory is mounted"
+                "this server has no data, and votes in elections, which is expected only in a new ensemble. If this server previously had \
+                 data, the ensemble could lose acknowledged writes: stop the server and check that its data directory is mounted"
             ),
             Founders::AllVoters => tracing::info!(
                 %server,
-                "this server has no data; it gets that of the others, or founds an ensemble once all voters run and have none"
+                "this server has no data; it will synchronise from the other servers, or bootstrap a new ensemble once all voters are \
+                 running and none of them has data"
             ),
             Founders::Nobody => tracing::warn!(
                 %server,
-                "this server has no data, and does not vote until it has received the data of the others. \
-                 Nothing was deleted. If it had data before, check whether its directory is mounted"
+                "this server has no data, and does not vote until it has synchronised with the other servers. Nothing was deleted. If it \
+                 previously had data, check that its data directory is mounted"
             ),
         }
     }
@@ -79,7 +80,11 @@ fn handle_lost_entry(lost: Zxid, server: ServerId, recovered: &mut Recovered, lo
         format!("the log in {location} ends at {}, but this server has acknowledged {lost}", recovered.tip());
     if other_voters(server, &recovered.membership).is_empty() {
         // Waiting would bring nothing back. And a copy of a running server's files must still start.
-        tracing::error!(%server, "acknowledged writes are lost: {what}. Unless the files are a copy, check the disk");
+        tracing::error!(
+            %server,
+            "acknowledged writes are lost: {what}. This can happen if the files were copied from a running server; otherwise check the \
+             disk"
+        );
     } else if recovered.possible_loss().is_none() {
         recovered.disk_state = DiskState::MaybeLost(format!(
             "{what}. If most voters were started from copies of files, stop all voters, delete the file `acknowledged` of each, and \

@@ -51,7 +51,7 @@ impl QuorumThread {
     /// Returns an error if the operating system provides no thread.
     pub fn start() -> io::Result<Self> {
         let smaller = |len: usize, error: io::Error| {
-            tracing::info!(%error, "the system refuses a larger stack, so the server's thread tries {} MiB", len >> 20);
+            tracing::info!(%error, "the operating system refused the stack size for the server's thread; retrying with {} MiB", len >> 20);
             Self::with_stack(len)
         };
         Self::with_stack(STACK_LEN)

@@ -73,18 +73,26 @@ impl Driver {
             } = status;
             let last = log.last.insert(name.clone(), status.clone());
             if last.as_ref().is_none_or(|last| last.version != version) {
-                tracing::info!(%server, machine = ?name, ?version, newest_version, "a machine's newest version takes effect once all members have it");
+                tracing::info!(
+                    %server, machine = ?name, ?version, newest_version,
+                    "a state machine's newest version takes effect once all members support it"
+                );
             }
             if let Some(cause) = &status.second_copy_failure
                 && last.as_ref().is_none_or(|last| last.second_copy_failure.is_none())
             {
-                tracing::warn!(%server, machine = ?name, cause, "a machine's second copy is lost, so writes wait for `clone` at each snapshot");
+                tracing::warn!(
+                    %server, machine = ?name, cause,
+                    "the second copy of a state machine is no longer usable, so each snapshot now blocks writes while it clones the \
+                     state; see `cause`"
+                );
             }
             let slow_calls = status.slow_calls.saturating_sub(last.map_or(0, |last| last.slow_calls));
             if slow_calls > 0 {
                 tracing::warn!(
                     %server, machine = ?name, slow_calls, ?longest_apply, ?longest_query, ?longest_copy,
-                    "a machine is slow, and all writes wait for its calls; an apply or a query as long as the sync timeout causes an election"
+                    "a state machine is slow, and its calls block all writes; an apply or a query that takes as long as the sync timeout \
+                     causes a leader election"
                 );
             }
         }

@@ -132,7 +132,7 @@ impl Driver {
             )
         {
             // Log the reason, because ZooKeeper's clients receive only an error code, which does not name the limit.
-            tracing::warn!(server = %self.server, ?client, "a client is refused: {code}");
+            tracing::warn!(server = %self.server, ?client, "rejected a client request: {code}");
         }
         let delivered = outbound.deliver(delivery);
         self.check_delivered(now, client, delivered);

@@ -31,8 +31,9 @@ impl Driver {
         tracing::warn!(
             server = %self.server,
             members = %members.to_string().replace('\n', ", "),
-            "this server was started with a list that differs from the members of the ensemble. To change the members, restart \
-             all servers with the new list, or use a command. Otherwise write the members to this server's configuration"
+            "this server's configured membership differs from the members currently in effect. If you intended a membership change, \
+             restart all servers with the new list, or request the change with a command such as `quorate join`. Otherwise copy the \
+             current membership (the `members` field) into this server's configuration"
         );
     }
 
