@@ -41,7 +41,7 @@ pub const MAX_BODY_LEN: usize = 16 << 20;
 #[non_exhaustive]
 pub enum CodecError {
     /// The bytes end before the record does.
-    #[error("the record is cut off: {found} of {needed} bytes")]
+    #[error("the record is truncated: {found} of {needed} bytes")]
     Truncated {
         /// The length of the record or frame.
         needed: usize,
@@ -50,14 +50,15 @@ pub enum CodecError {
     },
     /// The bytes are not a quorate frame, or the frame has a different format version.
     #[error(
-        "the frame starts with {0:02x?}: the sender is another program or another version; upgrade the older side"
+        "the frame starts with {0:02x?}: the sender is not quorate, or runs an incompatible version; check the address, or upgrade the \
+         older side"
     )]
     Magic([u8; 4]),
     /// The frame or the record is longer than [`MAX_BODY_LEN`].
     #[error("the frame has {0} bytes; at most {MAX_BODY_LEN} are allowed")]
     TooLong(usize),
     /// The checksum does not match the bytes.
-    #[error("the checksum does not match: the bytes were damaged in transit")]
+    #[error("the checksum does not match: the bytes were corrupted in transit")]
     Checksum,
     /// There are more bytes after the end of the record.
     #[error("{0} unexpected bytes follow the record")]

@@ -97,8 +97,8 @@ impl CopyWriter {
         founding: &FoundingOptions,
     ) -> Result<WriteBatch, BackupError> {
         if self.written.is_some() {
-            let advice = "start with that backup, or with an empty directory and storage";
-            let problem = format!("{} has a part of another backup; {advice}", storage.location());
+            let advice = "retry with that backup, or start again with an empty directory and storage";
+            let problem = format!("{} contains part of a different backup; {advice}", storage.location());
             return Err(StorageError::Refused(problem).into());
         }
         check_min_epoch(founding)?;
@@ -168,7 +168,7 @@ mod tests {
         let mut first = CopyWriter::begin(&block_on(storage.recover()).unwrap(), true).unwrap();
         let chunk = SnapshotChunk { zxid, offset: 0, bytes: "state".into(), last: true };
         block_on(first.add(&storage, StatePart::Snapshot(chunk))).unwrap();
-        assert!(copy(&storage, 7, 5).unwrap_err().to_string().contains("another backup"));
+        assert!(copy(&storage, 7, 5).unwrap_err().to_string().contains("a different backup"));
         assert_eq!(block_on(storage.recover()).unwrap().tip(), zxid);
     }
 
@@ -176,7 +176,7 @@ mod tests {
     fn interrupted_copy_continues_only_with_the_same_history() {
         let [whole, resumed] = [(); 2].map(|()| MemoryStorage::with_lost_data());
         copy(&resumed, 7, 2).unwrap();
-        assert!(copy(&resumed, 8, 5).unwrap_err().to_string().contains("another backup"));
+        assert!(copy(&resumed, 8, 5).unwrap_err().to_string().contains("a different backup"));
         assert_eq!(copy(&resumed, 7, 5).unwrap(), copy(&whole, 7, 5).unwrap());
         assert_eq!(block_on(resumed.recover()).unwrap().log, block_on(whole.recover()).unwrap().log);
     }

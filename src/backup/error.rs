@@ -32,8 +32,8 @@ pub enum BackupError {
     Foreign,
     /// The backup has a newer format.
     #[error(
-        "the backup has format {0}, which a newer version of quorate has written; restore it with that version. Nothing \
-         was changed"
+        "the backup has format {0}, which requires a newer version of quorate; restore it with the version that wrote it. Nothing was \
+         changed"
     )]
     Newer(u8),
     /// The backup has a feature level that this release does not support.
@@ -43,7 +43,7 @@ pub enum BackupError {
     #[error("the backup is incomplete: it ends after {0} bytes; use another backup. Nothing was changed")]
     Truncated(u64),
     /// The backup is damaged.
-    #[error("the backup is damaged at byte {offset}: {what}; use another backup. Nothing was changed")]
+    #[error("the backup is corrupt at byte {offset}: {what}; use another backup. Nothing was changed")]
     Damaged {
         /// The offset of the damage in bytes.
         offset: u64,
@@ -58,14 +58,14 @@ pub enum BackupError {
     NoData(String),
     /// The new voters omit these old ones, and they were not named as [lost](FoundingOptions::lost).
     #[error(
-        "the new list of voters omits {}. If those servers still run, there would be two ensembles, so they must be \
-         listed or named as lost. Nothing was changed",
+        "the new list of voters omits {}. If those servers are still running, there would be two separate ensembles, so either include \
+         them or declare them lost. Nothing was changed",
         Servers(.0)
     )]
     OmittedVoters(Vec<ServerId>),
     /// The [lowest epoch](FoundingOptions::min_epoch) is too large.
     #[error(
-        "the epoch {0} is too large; the limit is {max}. An epoch is only the upper 32 bits of a token. Nothing was changed",
+        "the epoch {0} is too large; the limit is {max}. An epoch is only the upper 32 bits of a fencing token. Nothing was changed",
         max = FoundingOptions::MAX_MIN_EPOCH
     )]
     MinEpoch(Epoch),
@@ -82,8 +82,8 @@ pub enum BackupError {
     },
     /// An empty storage of the host reports that it is intact.
     #[error(
-        "{0} is empty but reports `Intact`, so its server could vote after an interrupted restore; let it report `MaybeLost`. \
-         Nothing was changed"
+        "{0} is empty but reports `Intact`, so its server could vote after an interrupted restore; an empty storage must report \
+         `MaybeLost`. Nothing was changed"
     )]
     Formatted(String),
 }

@@ -77,7 +77,8 @@ pub async fn rescue_from(storage: &dyn Storage, file: impl Into<PathBuf>) -> Res
 
 fn open(dir: &Path, file: &Path) -> Result<Survivor, BackupError> {
     if disk::split(file).is_ok_and(|(parent, _)| disk::is_same(parent, dir)) {
-        let cause = io::Error::other("it is in the directory of the replica; choose another directory");
+        let cause =
+            io::Error::other("it is inside the replica's data directory; choose a different directory");
         return Err(BackupError::io(|| format!("creating {}", file.display()))(cause));
     }
     let files = disk::directory(dir).map_err(BackupError::io(|| format!("opening {}", dir.display())))?;

@@ -307,7 +307,7 @@ impl Drop for OsLock {
     /// Unlocks explicitly: closing the file does not unlock it while a forked child has it open.
     fn drop(&mut self) {
         if let Err(error) = self.0.unlock() {
-            tracing::warn!(%error, "a data directory could not be unlocked; it stays locked until this process and its children end");
+            tracing::warn!(%error, "failed to unlock a data directory; it remains locked until this process and its children exit");
         }
     }
 }

@@ -151,9 +151,9 @@ pub trait Storage: Send + Sync {
 }
 
 /// What to do with damaged files. The storage does not know whether its server is the only one.
-const AFTER_DAMAGE: &str = "If the other servers have a quorum, move this server's data away: it then gets a new copy from them. \
-    Otherwise keep the files, and save what is intact: with `quorate recover`, or for an embedded server with `backup::rescue` or \
-    `backup::Survivor`. Do not put an older copy of a file back, because that loses writes";
+const AFTER_DAMAGE: &str = "If the other servers have a quorum, move this server's data directory aside and restart the server, which \
+    then resynchronises from them. Otherwise keep the files, and salvage the intact data with `quorate recover` or, for an embedded \
+    server, with `backup::rescue` or `backup::Survivor`. Do not replace a file with an older copy, because that loses writes";
 
 /// Why a storage operation failed. Unless a variant says otherwise, the storage is poisoned and its node stops.
 #[derive(Clone, PartialEq, Eq, Debug, Error)]
@@ -168,7 +168,10 @@ pub enum StorageError {
         cause: String,
     },
     /// An operation did not finish in time: the disk hangs or is far too slow. Its data may have been written.
-    #[error("{operation}: not done after {} s; repair the disk and start the server again", after.as_secs())]
+    #[error(
+        "{operation}: not done after {} s, so the disk is hung or far too slow; repair the disk and start the server again",
+        after.as_secs()
+    )]
     Hung {
         /// The operation that did not finish, and where.
         operation: String,
@@ -190,7 +193,7 @@ pub enum StorageError {
         operation: String,
     },
     /// Data is damaged, and a torn last write cannot be the cause. Nothing was changed.
-    #[error("{file} is damaged at byte {offset}: {what}. Nothing was changed. {}", AFTER_DAMAGE)]
+    #[error("{file} is corrupt at byte {offset}: {what}. Nothing was changed. {}", AFTER_DAMAGE)]
     Damaged {
         /// The file.
         file: String,
@@ -205,9 +208,9 @@ pub enum StorageError {
          changed. {}",
         if *found > readable.highest { "a newer" } else { "an older" },
         if *found > readable.highest {
-            "Start the newer release again"
+            "Run the newer release instead"
         } else {
-            "Start an intermediate release first: it converts the data"
+            "Upgrade through an intermediate release, which converts the data"
         }
     )]
     Version {
@@ -220,8 +223,8 @@ pub enum StorageError {
     },
     /// An intact file of an earlier release has content that cannot be converted. Nothing was changed.
     #[error(
-        "{file} was written by an older release, and cannot be converted: {what}. Nothing was changed. Start the older release \
-         again, or move this server's data away if the other servers have converted theirs"
+        "{file} was written by an older release, and cannot be converted: {what}. Nothing was changed. Go back to the older release or, \
+         if the other servers have already converted their data, move this server's data directory aside"
     )]
     Unconvertible {
         /// The file.
@@ -231,8 +234,8 @@ pub enum StorageError {
     },
     /// A file in format 1 is in a directory that has a later format. Nothing was changed.
     #[error(
-        "{file} was written by an older release, but the file `control` was not. Nothing was changed. Put back either all \
-         files of the older release, or all files of the newer one"
+        "{file} was written by an older release, but the file `control` was not. The data directory mixes two formats. Nothing was \
+         changed. Restore either all files of the older release, or all files of the newer one"
     )]
     MixedFormats {
         /// The file in format 1.
@@ -244,8 +247,8 @@ pub enum StorageError {
     Conflict(String),
     /// There are snapshots, but no log. Nothing was changed.
     #[error(
-        "there is {snapshot}, but no log that belongs to it in {log}: is that the right directory (dataLogDir in zoo.cfg), and \
-         is it mounted? Nothing was changed. {}",
+        "found the snapshot {snapshot}, but no matching transaction log in {log}. Nothing was changed. Check that this is the right \
+         directory (dataLogDir in zoo.cfg) and that it is mounted. {}",
         AFTER_DAMAGE
     )]
     LogMissing {
@@ -257,8 +260,8 @@ pub enum StorageError {
     /// A snapshot is newer than the end of the log: the log is an older copy, or a part of it is missing. Nothing was
     /// changed.
     #[error(
-        "the log ends at {log_end}, but there is a snapshot of {snapshot} ({file}): the log was restored from a copy that is older \
-         than the snapshots. Restore the newer log, unless it is lost. {}",
+        "the log ends at {log_end}, but there is a snapshot of {snapshot} ({file}): the log is incomplete, or was restored from a copy \
+         that is older than the snapshots. Restore the newer log if you still have it. {}",
         AFTER_DAMAGE
     )]
     LogBehind {
@@ -270,7 +273,7 @@ pub enum StorageError {
         file: String,
     },
     /// The directory belongs to another server or another ensemble.
-    #[error("the data belongs to {found}, not to {expected}; point the server at its own directory")]
+    #[error("the data belongs to {found}, not to {expected}; point the server at its own data directory")]
     WrongOwner {
         /// The owner according to the directory.
         found: String,
@@ -290,7 +293,7 @@ pub enum StorageError {
     #[error("{0} is in use by another server; stop that one first")]
     Locked(String),
     /// An earlier operation failed, so this one was not started.
-    #[error("an earlier operation of the storage failed: {0}; start the server again")]
+    #[error("an earlier storage operation failed: {0}; start the server again")]
     Poisoned(String),
     /// The request is invalid in the current state. Nothing was done, and the storage keeps working.
     #[error("refused: {0}")]

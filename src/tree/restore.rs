@@ -46,7 +46,7 @@ pub(crate) struct DecodedNode {
 
 impl DecodedNode {
     pub(crate) fn decode(record: &[u8]) -> Result<Self, &'static str> {
-        let (in_snapshot, node, acl) = record::read_node(record).ok_or("a node is damaged")?;
+        let (in_snapshot, node, acl) = record::read_node(record).ok_or("a node is corrupt")?;
         let is_root = node.parent == NodeId::NONE;
         if is_root != node.name_bytes().is_empty() || !(is_root || is_element(node.name_bytes())) {
             return Err("a node has an invalid name");

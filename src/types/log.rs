@@ -156,7 +156,7 @@ impl Recovered {
         }
         let what = self.contradiction()?;
         Some(format!(
-            "the storage is at fault, because {what}; if it is your own, check it with the conformance suite"
+            "the storage is at fault, because {what}; if it is a custom storage, test it with the conformance suite"
         ))
     }
 

@@ -210,7 +210,7 @@ impl Core {
         if let Err(error) = pace.release(removed) {
             tracing::warn!(
                 directory = %self.location(), %error,
-                "purged files cannot be shrunk gradually, so their space is freed in one step"
+                "failed to shrink purged files gradually, so their disk space is freed in one step"
             );
         }
         Ok(())
@@ -321,7 +321,7 @@ impl Core {
         };
         let damage = match chunk {
             Ok(Some(chunk)) => return Ok(chunk),
-            Ok(None) => "it is damaged".to_owned(),
+            Ok(None) => "it is corrupt".to_owned(),
             // Running out of file descriptors does not mean that the file is damaged.
             Err(error @ StorageError::TooManyFiles { .. }) => return Err(error),
             Err(error) => error.to_string(),

@@ -242,7 +242,7 @@ impl Cursor {
             .slot(self.seed, self.at)
             .map_err(io_error(|| format!("reading {}", segment_name(self.number))))?;
         let Slot::Record { head, payload, chain, end } = slot else {
-            return Err(self.damage("a record that was intact before is damaged"));
+            return Err(self.damage("a previously intact record is now corrupt"));
         };
         self.at = end;
         if self.unchecked_to == Some(head.zxid) {

@@ -392,7 +392,7 @@ pub(crate) fn has_data(names: &[String]) -> bool {
 }
 
 fn ended() -> StorageError {
-    StorageError::Poisoned("a thread of the storage has ended".to_owned())
+    StorageError::Poisoned("a storage thread has exited".to_owned())
 }
 
 /// Converts an I/O error. `operation` describes the operation that failed.

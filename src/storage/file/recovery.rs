@@ -362,7 +362,7 @@ impl Recovery<'_> {
             && !survey.outline.has_snapshot(newest)
         {
             let file = self.fs.display(&snapshot_name(newest));
-            tracing::warn!(%file, "the newest snapshot is damaged, so the older data is used; check the disk");
+            tracing::warn!(%file, "the newest snapshot is corrupt, so the server recovers from older data instead; check the disk");
         }
     }
 

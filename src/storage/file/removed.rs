@@ -39,7 +39,10 @@ impl Log {
         older.sort_unstable();
         let too_many = (older.len() + 1).saturating_sub(MAX_FILES);
         for old in older.iter().take(too_many) {
-            tracing::warn!(file = %self.fs.display(old), "deleting the oldest file of removed entries; {MAX_FILES} are kept");
+            tracing::warn!(
+                file = %self.fs.display(old),
+                "deleting the oldest file of rolled-back log entries, because at most {MAX_FILES} such files are kept"
+            );
             self.remove(old)?;
         }
         if names.contains(&name) {

@@ -67,7 +67,7 @@ pub(super) fn convert(fs: &Arc<dyn FileSystem>, options: &FileStorageOptions) ->
     switch::replace(fs, options, |new| write(&directory, &history, new))?;
     tracing::info!(
         directory = %fs.display(""),
-        "the data is converted; the old files end in `{}`, and can be deleted once the ensemble works",
+        "the data was converted; the old files have the suffix `{}`, and can be deleted once the ensemble is healthy",
         switch::KEPT
     );
     Ok(())
