@@ -253,7 +253,8 @@ impl ClientDriver {
     fn handle_other_history(&mut self, now: Time) -> Result<(), SessionEnd> {
         tracing::warn!(
             session = ?self.session.id(), server = self.server,
-            "a server was restored to an older state, or belongs to another ensemble"
+            "disconnecting from a server that is missing transactions that this client has seen: the server was restored to an older \
+             state, or belongs to a different ensemble"
         );
         let mut refusals = std::mem::take(&mut self.history_refusals);
         refusals.insert(self.server);
@@ -277,7 +278,7 @@ impl ClientDriver {
         if self.local_expiry().is_some_and(|local_expiry| local_expiry <= now) {
             tracing::warn!(
                 session = ?self.session.id(),
-                "the client has been disconnected for too long, so it ends its session"
+                "the client has been disconnected for too long, so it treats its session as expired"
             );
             return Err(self.session.ended().into());
         }
@@ -466,8 +467,8 @@ impl ClientDriver {
             self.logged_lease_end = until;
             tracing::warn!(
                 session = ?self.session.id(),
-                "no server confirmed the session in time, so its lease has run out, and other clients may acquire its locks. Work \
-                 under a guard keeps running unless it stops at `Guard::lost`"
+                "no server confirmed the session in time, so its lease has run out, and other clients may acquire its locks. Work under a \
+                 guard is not cancelled automatically; stop it when `Guard::lost` completes"
             );
         }
     }

@@ -22,18 +22,17 @@ pub enum ClientError {
     ///
     /// With `ClientOptions::expire_locally`, the client may report this error before the quorum has ended the session.
     /// Until the quorum does, the ephemeral nodes remain and the write may still be executed.
-    #[error("the session has ended, and its ephemeral nodes and watches are gone; open another client")]
+    #[error("the session has ended, and its ephemeral nodes and watches are gone; open a new client")]
     SessionExpired,
     /// Each of the client's servers either lacks transactions that the client has seen, or belongs to another ensemble.
     /// Acknowledged writes may be lost. Open another client, which starts from the servers' current state.
     #[error(
-        "the servers were restored to an older state, or belong to another ensemble; check their addresses, and open \
-         another client"
+        "the servers were restored to an older state, or belong to a different ensemble; check the server addresses, and open a new client"
     )]
     OtherHistory,
     /// The client was closed. If it lost its connection while closing, a write that was under way may or may not have
     /// been executed.
-    #[error("the client was closed; open another one")]
+    #[error("the client was closed; open a new one")]
     Closed,
     /// The client's driver was dropped, or its executor has stopped. Calls under way may or may not have been
     /// executed. The session expires by itself.
@@ -42,13 +41,12 @@ pub enum ClientError {
     /// No answer arrived within the call's timeout. If the call was still waiting for space in the client's
     /// [window](super::ClientOptions::window), it is never sent. Otherwise it may still be executed. Other calls are not
     /// affected.
-    #[error("no answer within the timeout; a write may still be executed")]
+    #[error("the request timed out; if it was a write, it may still be executed")]
     TimedOut,
     /// All servers of the client have stopped, and none of its connectors can be pointed at a restarted server. A write
     /// that was under way may have been executed. The session expires by itself.
     #[error(
-        "all servers of the client have stopped; open another client, or keep a `NodeConnector` and \
-         point it at the restarted server"
+        "all servers of the client have stopped; open a new client, or keep a `NodeConnector` and point it at the restarted server"
     )]
     ServersStopped,
     /// The list of servers was empty. Nothing was started.
@@ -70,7 +68,9 @@ pub enum ClientError {
     #[error("the authentication scheme `{0}` is not supported; use `digest`")]
     UnknownScheme(String),
     /// The server's answer does not fit the request. If the request was a write, it was executed.
-    #[error("the server's answer does not fit the request; client and server must have the same version")]
+    #[error(
+        "the server's response does not match the request; check that the client and the server run the same version"
+    )]
     UnexpectedAnswer,
     /// A command or query would not arrive as the same value. Nothing was sent.
     #[error("the request cannot be encoded: {0}")]
@@ -78,7 +78,7 @@ pub enum ClientError {
     /// The reply or answer of a machine does not have the caller's type, or would not arrive as the same value. If the request was a
     /// command, it was executed.
     #[error(
-        "the machine's result cannot be decoded ({0}); use the server's types, and check that serde can read them"
+        "the state machine's result cannot be decoded ({0}); use the same types as the server, and check that serde can deserialise them"
     )]
     UndecodableReply(String),
 }

@@ -43,8 +43,8 @@ impl Client {
             lost.lock().remove(&node);
             tracing::error!(
                 node = ?node.as_str(),
-                "a request is waiting behind a lost guard of the same client, and so is every other contender. A lost guard keeps \
-                 its node while the session lives, so drop the guard before you acquire again"
+                "a request is waiting behind a lost guard that the same client still holds, which also blocks every other contender. A \
+                 lost guard keeps its znode for as long as the session is alive, so drop the guard before you acquire again"
             );
         }
     }

@@ -9,7 +9,9 @@ use thiserror::Error;
 ///
 /// With the feature `http`, `?` converts this error to HTTP status 503.
 #[derive(Clone, Copy, Eq, Error)]
-#[error("the service starts, stops or has no quorum; try again, or try another replica")]
+#[error(
+    "service unavailable: this replica is starting up, is shutting down, or cannot reach a quorum; retry later or use another replica"
+)]
 #[non_exhaustive]
 pub struct Unavailable {
     /// Whether the service has ended, so that waiting for its next session is useless. Callers do not see this.

@@ -112,7 +112,7 @@ impl<T: DeserializeOwned> Config<T> {
         let updating = client.in_background(async move {
             while let Some(change) = changes.next().await {
                 if let Err(error) = change {
-                    tracing::warn!(%error, "the configuration keeps its value");
+                    tracing::warn!(%error, "failed to update the configuration; keeping its previous value");
                 }
             }
         });

@@ -18,22 +18,24 @@ pub enum RecipeError {
     ForeignData(ZnodePath),
     /// Another client has deleted the node that represents this client as a holder or waiter, for example of a lock.
     /// Nothing was written.
-    #[error("{0} was deleted, so this client has lost what it held or waited for; try again")]
+    #[error(
+        "{0} was deleted, so this client has lost what it held (such as a lock) or its place among the waiters; try again"
+    )]
     Removed(ZnodePath),
     /// Another client has a node at this path, or a newer registration has replaced this one. That node was not changed.
-    #[error("{0} belongs to another client; choose another name, or delete the node")]
+    #[error("{0} belongs to another client; choose a different name, or delete the node")]
     Taken(ZnodePath),
     /// A registration could not open a client, because its `open` function failed. The registration's node no longer exists.
-    #[error("no client could be opened for the registration ({0}); register again")]
+    #[error("failed to open a client for the registration ({0}); register again")]
     NoClient(String),
     /// The registration has ended, and its node is gone.
     #[error("the registration has ended; see its driver's result for the reason, then register again")]
     Ended,
     /// The queue has as many items as its bound allows. Nothing was added.
-    #[error("the queue {0} is full; try again after items were processed")]
+    #[error("the queue {0} is full; retry after consumers have removed some items")]
     Full(ZnodePath),
     /// A node has data that the recipe cannot decode. Nothing was written.
-    #[error("the data of {path} cannot be decoded; correct it, or use another path ({reason})")]
+    #[error("the data of {path} cannot be decoded ({reason}); correct the data, or use a different path")]
     Undecodable {
         /// The node.
         path: ZnodePath,
@@ -41,13 +43,13 @@ pub enum RecipeError {
         reason: String,
     },
     /// The sum does not fit into a 64-bit counter. Nothing was added.
-    #[error("the sum does not fit into the counter at {0}; add a smaller amount, or reset the counter")]
+    #[error("the counter at {0} would overflow; add a smaller amount, or reset the counter")]
     Overflow(ZnodePath),
     /// The data cannot be written as JSON. Nothing was written.
-    #[error("the data cannot be written as JSON; change its type ({0})")]
+    #[error("the data cannot be serialised as JSON ({0}); use a type that JSON can represent")]
     NotJson(String),
     /// The number of shards is 0, or too large. Nothing was changed.
-    #[error("there cannot be {count} shards; choose from 1 to {max}")]
+    #[error("invalid shard count {count}; it must be between 1 and {max}")]
     #[non_exhaustive]
     ShardCount {
         /// The number that was given.
@@ -57,8 +59,9 @@ pub enum RecipeError {
     },
     /// The other users of the path have another number of shards. Nothing was changed.
     #[error(
-        "{path} has {stored} shards, but this process was given {own}; correct the number. To change it, stop all \
-         processes that use the path, and start them with the new number and a new path. A rollout would give some keys two owners"
+        "{path} has {stored} shards, but this process is configured with {own}; use the same shard count. To change the count, stop all \
+         processes that use the path, then start them with the new count and a new path. A rolling update would give some keys two \
+         owners"
     )]
     #[non_exhaustive]
     OtherShardCount {
@@ -70,7 +73,9 @@ pub enum RecipeError {
         stored: u32,
     },
     /// A strategy for shards has returned an invalid assignment. The target was not changed.
-    #[error("the strategy for {0} must return the index of a member for each shard; correct it")]
+    #[error(
+        "the strategy for {0} returned an invalid assignment; it must return the index of a member for each shard"
+    )]
     InvalidAssignment(ZnodePath),
 }
 

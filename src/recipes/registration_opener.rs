@@ -59,8 +59,9 @@ impl Opener {
                     failures += 1;
                     if failures == FAILURES_BEFORE_WARNING && self.clock.is_none() {
                         tracing::warn!(
-                            "a registration is still waiting for its service to become available, which needs a quorum and the end \
-                             of `set_up`. So `set_up` must not wait for a registration that uses `ServiceHandle::client`"
+                            "a registration is still waiting for its service, which becomes available only when there is a quorum and \
+                             `set_up` has returned. Check that `set_up` is not waiting for a registration that uses \
+                             `ServiceHandle::client`, because that deadlocks"
                         );
                     }
                     let clock = self.clock.as_ref().unwrap_or(&fallback);

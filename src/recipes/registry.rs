@@ -285,7 +285,7 @@ impl Instances {
                 Ok(instance) if instance.enabled => enabled.push((instance, member.clone())),
                 Ok(_) => {}
                 Err(error) => {
-                    tracing::warn!(path = %member.path, %error, "ignored a node that describes no service instance");
+                    tracing::warn!(path = %member.path, %error, "ignored a znode whose data is not a valid service instance");
                 }
             }
         }

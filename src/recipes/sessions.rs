@@ -84,7 +84,7 @@ where
         {
             return Ok((client, result));
         }
-        tracing::warn!(session = ?client.session_id(), "the session has expired; its work starts again in a new one");
+        tracing::warn!(session = ?client.session_id(), "the session has expired; restarting its work in a new session");
     }
 }
 
@@ -98,8 +98,8 @@ pub(super) async fn open_live<E, Opening: Future<Output = Result<Client, E>>>(
     if has_ended(client.state()) {
         tracing::warn!(
             session = ?client.session_id(),
-            "`open` returned a client whose session has already ended, so the work cannot restart. `open` must create a new \
-             client at each call, instead of cloning one"
+            "`open` returned a client whose session has already ended, so the work cannot restart. `open` must create a new client on \
+             every call, instead of cloning one"
         );
     }
     while has_ended(client.state()) {

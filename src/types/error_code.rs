@@ -87,7 +87,7 @@ pub enum ErrorCode {
     /// The write was already executed, but its answer is no longer stored: the client had confirmed that it received
     /// the answer. ZooKeeper has no such code.
     #[error(
-        "the write was already executed, but its answer is no longer stored; read the nodes to see the result"
+        "the write was already executed, but its response is no longer stored; read the nodes to see the result"
     )]
     AnswerForgotten = -1_002,
     /// The servers' disks are full. Clients that use ZooKeeper's protocol receive `QuotaExceeded`.
@@ -107,22 +107,28 @@ pub enum ErrorCode {
     )]
     TooManyIdentities = -1_005,
     /// The servers have no machine of this name.
-    #[error("the servers have no machine of this name; add it to their program, or correct the name")]
+    #[error(
+        "the servers have no state machine with this name; register it in the servers' application, or correct the name"
+    )]
     NoMachine = -1_006,
     /// The machine is not in effect, because some member lacks it. A `Client` waits instead of reporting this.
-    #[error("the machine takes effect once all members run and have it")]
+    #[error(
+        "the state machine is not available yet; it takes effect once all members are running a build that includes it"
+    )]
     MachineNotReady = -1_007,
     /// The version of the machine that is in effect cannot decode the command or query, or would ignore a part of it. For a command,
     /// it is enough that the program of one server would.
     #[error(
-        "a server cannot decode the request; use types that all servers have, or wait until their rollout is complete"
+        "a server cannot decode the request; use types that every server's build supports, or wait until the rollout is complete"
     )]
     OtherTypes = -1_008,
     /// The command or query is too large.
     #[error("the request is larger than `Limits::data_len`, or than the 1 MiB of a remote client; split it")]
     CommandTooLarge = -1_009,
     /// The command was executed, or the query answered, but the result cannot be sent.
-    #[error("the machine has handled the request, but its result has more than 4 MiB, or cannot be encoded")]
+    #[error(
+        "the state machine handled the request, but its result is larger than 4 MiB or cannot be encoded"
+    )]
     ReplyTooLarge = -1_010,
     /// An operator has kept the command from the machine.
     #[error("the command was skipped, because the machine panicked on it")]

@@ -75,9 +75,13 @@ impl Shards {
                 select(presence, pin!(self.pass_plans_on(member, notices))).await.factor_first().0?
             };
             let path = self.path.as_str();
-            tracing::warn!(?path, "this member is blocked, so its shards are planned for the others");
+            tracing::warn!(
+                ?path,
+                "this member is not accepting newly assigned shards because its task is blocked, so its shards are being reassigned to \
+                 the other members; check for blocking code in the work for a shard"
+            );
             let _dropped = unseen.await;
-            tracing::info!(?path, "this member runs again, and gets shards");
+            tracing::info!(?path, "this member is no longer blocked, and can be assigned shards again");
         }
     }
 

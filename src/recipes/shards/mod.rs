@@ -215,7 +215,7 @@ impl Shards {
         loop {
             match retry_until_capacity(&self.client, &attempt).await {
                 Err(RecipeError::Client(error)) if error.is(ErrorCode::NoNode) => {
-                    tracing::warn!(path = ?self.path.as_str(), "nodes of the shards were deleted; they are created again");
+                    tracing::warn!(path = ?self.path.as_str(), "znodes that coordinate the shards were deleted; recreating them");
                     // A second deletion can come between its steps.
                     self.prepare().or_else(|_| self.prepare()).await?;
                 }

@@ -157,7 +157,7 @@ impl Shards {
             }
             let (path, gives, gets) = (self.path.as_str(), before - kept, wanted.len() - kept);
             if gives + gets > 0 {
-                tracing::info!(?path, gives, gets, keeps = kept, "shards of this member move");
+                tracing::info!(?path, gives, gets, keeps = kept, "this member's shard assignment changed");
             }
         }
         Ok(())
@@ -180,7 +180,7 @@ impl Shards {
             if run_while_held(&guard, self.hold(number, &guard, &moving, work)).await.is_some() {
                 return guard.release().await;
             }
-            tracing::warn!(path = ?self.path.as_str(), shard = number, "lost a shard, and claims it again");
+            tracing::warn!(path = ?self.path.as_str(), shard = number, "lost ownership of a shard; trying to claim it again");
             self.client.report(ShardEvent::Lost);
         }
     }
@@ -210,7 +210,8 @@ impl Shards {
                 tracing::warn!(
                     ?path,
                     shard = number,
-                    "a shard moves although a request still has it; keep no result of `route`"
+                    "timed out waiting for requests to release a shard; handing it off anyway. Do not hold on to the result of `route` \
+                     after the request has finished"
                 );
             }
             drop(draining);

@@ -71,7 +71,7 @@ impl Shards {
             let path = self.path.as_str();
             tracing::info!(
                 ?path,
-                "a member has restarted; its shards wait until its earlier session has expired"
+                "a member has restarted; it cannot claim its shards until its previous session expires"
             );
         }
         Ok(newest.into_values().collect())

@@ -50,7 +50,7 @@ impl Shards {
         let updating = self.client.in_background(async move {
             while let Some(change) = changes.next().await {
                 if let Err(error) = change {
-                    tracing::warn!(%error, "a router for shards is no longer updated");
+                    tracing::warn!(%error, "a shard router is no longer being updated, so its routes may be stale");
                 }
             }
         });

@@ -67,7 +67,7 @@ impl Shards {
                 tokio::select! {
                     // After a pause of the process, this task may run before the one that would abort it.
                     biased;
-                    () = client.session_lost() => Err("its lease has run out".into()),
+                    () = client.session_lost() => Err("the session's lease has run out".into()),
                     ended = async { work(own).await } => ended,
                 }
             }));
@@ -87,7 +87,7 @@ impl Shards {
                 shard = shard.number(),
                 ?error,
                 ?pause,
-                "the work for a shard has failed, and starts again"
+                "the work for a shard failed; restarting it after a backoff"
             );
             self.client.report(ShardEvent::Failed);
             select(pin!(shard.moving()), pin!(sleep(pause))).await;
