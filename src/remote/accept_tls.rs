@@ -116,7 +116,7 @@ impl ClientTls {
         });
         let ((server, trust), trusted) = (server_config(config, &suites)?, Arc::<CurrentTrust>::default());
         trusted.set(trust);
-        let threads = HandshakeThreads::start().map_err(unusable("the threads for handshakes"))?;
+        let threads = HandshakeThreads::start().map_err(unusable("the handshake threads"))?;
         let current = RwLock::new(Credentials { server: Arc::new(server), validity: config.validity() });
         Ok(Self { current, trusted, suites, threads })
     }
@@ -196,7 +196,7 @@ fn server_config(
         }
         None => (builder.with_no_client_auth(), None),
         Some(authorities) => {
-            let what = "the client authorities";
+            let what = "the client CA certificates";
             let trust = Trust::new(certificates(what, authorities)?, config.require_client_certificate);
             let trust = trust.map_err(unusable(what))?;
             (builder.with_client_cert_verifier(trust.clone()), Some(trust))

@@ -196,7 +196,9 @@ impl ClientBuilder {
             // Wait until the member list has been read once. The wait is limited, because the servers may refuse a
             // second session.
             if timeout(list.settings.options.session_timeout, list.learned.changed()).await.is_err() {
-                tracing::warn!("the client has not learned the other servers yet; it keeps trying");
+                tracing::warn!(
+                    "the client has not yet discovered the other servers of the ensemble; still trying in the background"
+                );
             }
         }
         Ok(client)

@@ -38,7 +38,9 @@ pub enum ConnectError {
         reason: Refused,
     },
     /// TLS failed, or a certificate is not valid.
-    #[error("TLS with {server} failed: {reason}; check the authorities, names and dates of the certificates")]
+    #[error(
+        "TLS with {server} failed: {reason}; check the trusted CAs, and the certificates' host names and validity periods"
+    )]
     Tls {
         /// The server.
         server: String,
@@ -55,7 +57,7 @@ pub enum ConnectError {
     #[error("{0}")]
     InvalidSecret(String),
     /// The server has another secret.
-    #[error("{server} has another secret; check the secret and the address")]
+    #[error("{server} uses a different secret; check the secret and the address")]
     #[non_exhaustive]
     OtherSecret {
         /// The server.
@@ -63,8 +65,8 @@ pub enum ConnectError {
     },
     /// The client has a secret, but nothing at this address asks for one.
     #[error(
-        "{server} does not answer like a replica with a secret; use the address by which the replicas reach each other. \
-         If that is an HTTP port, a tool needs it as http://host:port/path, and a client needs `streams`"
+        "{server} did not respond like a replica that uses a secret; connect to the address that the replicas use to reach each other. If \
+         that is an HTTP port, pass it to a tool as http://host:port/path, or configure a client with `streams`"
     )]
     #[non_exhaustive]
     NoReplica {
@@ -95,7 +97,7 @@ pub enum ServeError {
     #[error("the connection was lost: {0}")]
     Lost(#[from] io::Error),
     /// The client was too slow, or sent nothing for too long.
-    #[error("the client is silent, or does not read its replies")]
+    #[error("the client is unresponsive, or is not reading its replies")]
     Silent,
     /// The client uses another protocol.
     #[error("this is not a quorate client")]
@@ -113,7 +115,7 @@ pub enum ServeError {
 #[non_exhaustive]
 pub enum Refused {
     /// There is no version of the protocol that both sides support.
-    #[error("client and server support no common version of the protocol; upgrade the older one")]
+    #[error("the client and the server have no protocol version in common; upgrade the older one")]
     Version,
     /// The server sent a refusal code that this client does not recognise.
     #[error("the server refuses this client for an unknown reason; upgrade the client")]

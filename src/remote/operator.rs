@@ -66,7 +66,7 @@ impl Operator {
     async fn ask<T: DeserializeOwned>(&self, question: Question) -> Result<(T, Box<dyn Stream>), String> {
         let protection = self.builder.protection().map_err(|error| error.to_string())?;
         if !matches!(protection, Protection::Secret(secret) if !secret.is_worker) {
-            return Err("this needs the replicas' own secret, not a worker's".to_owned());
+            return Err("this operation requires the replicas' own secret, not a worker's".to_owned());
         }
         let ask = |server: Arc<NetworkServer>, mut stream: Box<dyn Stream>| async move {
             let result = question.ask(&mut *stream).await;

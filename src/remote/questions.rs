@@ -76,7 +76,7 @@ impl Question {
         };
         exchange.await.unwrap_or_else(|error| {
             Err(format!(
-                "no answer ({error}); it may still wait for the other replicas, or run an older release"
+                "no response ({error}); the replica may still be waiting for the other replicas, or may be running an older release"
             ))
         })
     }

@@ -131,7 +131,7 @@ impl RemoteClients {
                 None => return,
                 Some(Ok(accepted)) => accepted,
                 Some(Err(error)) => {
-                    tracing::warn!(%error, "cannot accept clients at the moment");
+                    tracing::warn!(%error, "failed to accept a client connection; retrying");
                     pending.drain(..).for_each(|client: Pending| client.task.abort());
                     sleep(ACCEPT_PAUSE).await;
                     continue;

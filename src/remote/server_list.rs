@@ -53,7 +53,7 @@ impl ServerList {
             match session.await {
                 Ok(()) | Err(ClientError::SessionExpired) => {}
                 Err(error) => {
-                    tracing::warn!(%error, "the client cannot read {CONFIG}, so it learns no new servers");
+                    tracing::warn!(%error, "the client cannot read {CONFIG}, so it will not discover new servers");
                     return;
                 }
             }
@@ -72,7 +72,7 @@ async fn follow_members(client: &Client, learned: &watch::Sender<Vec<String>>) -
             Ok(addresses) if !addresses.is_empty() => drop(learned.send_replace(addresses)),
             _ => {
                 tracing::warn!(
-                    "{CONFIG} lists no client ports; add them to the `server.` lines, as in `;2181`"
+                    "{CONFIG} lists no client ports, so the client cannot discover servers; add them to the `server.` lines, as in `;2181`"
                 );
                 // Notifies the caller that waits for the first read.
                 learned.send_modify(|_| {});

@@ -67,7 +67,9 @@ async fn upgrade(
         let response = sender.send_request(request).await?;
         match response.status() {
             StatusCode::SWITCHING_PROTOCOLS => Ok(hyper::upgrade::on(response).await?),
-            status => Err(format!("{path:?} answers with {status}, not with an upgrade").into()),
+            status => {
+                Err(format!("{path:?} responded with {status} instead of upgrading the connection").into())
+            }
         }
     };
     // The connection ends with the upgrade, and `exchange` reports its errors.

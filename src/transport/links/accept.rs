@@ -107,7 +107,7 @@ impl Acceptor {
                     None => return,
                     Some(Ok((stream, address))) => self.start_handshake(stream, address),
                     Some(Err(error)) => {
-                        tracing::warn!(%error, "cannot accept connections of other servers");
+                        tracing::warn!(%error, "failed to accept a connection on the port for other servers; retrying");
                         sleep(ACCEPT_PAUSE).await;
                     }
                 },
@@ -239,7 +239,9 @@ impl Listener {
             }
             return Ok(None);
         } else if rank == Some(Rank::Worker) {
-            return Err(LinkError::Handshake("it has only the secret of a worker".to_owned()));
+            return Err(LinkError::Handshake(
+                "it presented a worker's secret, not the replicas' secret".to_owned(),
+            ));
         }
         if let (Some(versions), Some(answerer)) = (calls::PROTOCOL.decode(&greeting), self.answerer.get()) {
             if !is_proven(&self.endpoint, identity.as_ref(), ServerId::new(0)) {
@@ -253,7 +255,7 @@ impl Listener {
                 stream.write_all(&calls::PROTOCOL.encode()).await.map_err(LinkError::closed)?;
                 close_after_refusal(stream).await?;
             }
-            return Err(LinkError::Handshake("it uses another protocol".to_owned()));
+            return Err(LinkError::Handshake("it uses a different protocol".to_owned()));
         };
         // The peer tries again.
         let Some(shared) = self.links() else { return Ok(None) };
@@ -337,12 +339,15 @@ pub(in crate::transport) fn explain(shared: &Shared, hello: &Hello, refusal: Con
             let servers: Vec<_> = servers.iter().map(ToString::to_string).collect();
             let servers = servers.join(", ");
             format!(
-                "server {from} is not in this server's list ({servers}), and either runs an older release or exceeds the \
-                 limit of {MAX_GUESTS} such servers: stop it if it was removed, or give all servers the same list"
+                "server {from} is not in this server's list ({servers}), and cannot be accepted as a guest, because it runs an older \
+                 release or the limit of {MAX_GUESTS} guests has been reached; stop it if it was removed, or configure the same \
+                 membership on all servers"
             )
         }
         ConnectionRefusal::WrongServer => {
-            format!("server {from} expects server {to} at this address; correct its list of servers")
+            format!(
+                "server {from} expects server {to} at this address; correct the server addresses in its configuration"
+            )
         }
         _ => format!("server {from}: {refusal}"),
     }

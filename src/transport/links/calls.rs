@@ -37,7 +37,7 @@ impl Endpoint {
             return answer;
         }
         // A replica has links too, and may have lost only one call.
-        let has_list = LinkError::Closed("it is a server with a fixed list".to_owned());
+        let has_list = LinkError::Closed("it is a server with static membership".to_owned());
         self.ask(resolved, question).await.map_err(|_| CallError::stranger(has_list))
     }
 
@@ -79,7 +79,9 @@ impl Endpoint {
             match PROTOCOL.decode_answer(&answer) {
                 Some((_, 0)) => Ok(self.receive(&mut stream).await?),
                 Some(_) => Err(CallError::stranger(LinkError::Refused(ConnectionRefusal::Version))),
-                None => Err(CallError::stranger(LinkError::Handshake("it uses another protocol".to_owned()))),
+                None => {
+                    Err(CallError::stranger(LinkError::Handshake("it uses a different protocol".to_owned())))
+                }
             }
         };
         timeout(self.limits.handshake, exchange)

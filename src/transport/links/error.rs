@@ -28,7 +28,7 @@ pub enum TransportError {
         address: String,
     },
     /// The limit `handshakes` is zero, or a duration is shorter than a millisecond.
-    #[error("the limit `{0}` is too small; it must be at least 1, or 1 ms")]
+    #[error("the limit `{0}` is too small; it must be at least 1, or 1 ms if it is a duration")]
     ZeroLimit(&'static str),
     /// Two limits contradict each other.
     #[error("{0}; correct the limits")]
@@ -94,7 +94,7 @@ pub enum LinkError {
     Timeout(&'static str),
     /// TLS failed, or the certificate is not that of the expected server.
     #[error(
-        "TLS with the peer failed: {0}; check the secret, or the authorities, names and dates of the certificates"
+        "TLS with the peer failed: {0}; check the secret or, with certificates, the trusted CAs, host names and validity periods"
     )]
     Tls(String),
     /// The other side does not use this protocol, or the connection broke during the handshake.
@@ -107,7 +107,7 @@ pub enum LinkError {
     #[error("the connection ended: {0}")]
     Closed(String),
     /// Nothing was received for too long.
-    #[error("nothing was received from the peer for too long")]
+    #[error("timed out waiting for data from the peer")]
     Silent,
     /// The received data is not a valid frame.
     #[error("received an invalid frame: {0}")]
@@ -176,10 +176,10 @@ impl From<LinkError> for CallError {
 #[non_exhaustive]
 pub enum ConnectionRefusal {
     /// The two servers have no version of the protocol in common.
-    #[error("it uses another version of the protocol; upgrade the older side")]
+    #[error("it uses an incompatible protocol version; upgrade the older side")]
     Version,
     /// The two servers belong to different ensembles.
-    #[error("it belongs to another ensemble; correct the cluster id or the address")]
+    #[error("it belongs to a different ensemble; correct the cluster id or the address")]
     Cluster,
     /// The server at this address is not the expected one.
     #[error("it is not the expected server; correct the addresses")]
@@ -192,7 +192,8 @@ pub enum ConnectionRefusal {
     Unknown,
     /// The certificate belongs to another server.
     #[error(
-        "the certificate belongs to another server; give each server the certificate for its id or its host; a new host is known only after `join`"
+        "the certificate belongs to another server; give each server the certificate for its own id or host name. A new host name is \
+         accepted only after `join`"
     )]
     WrongCertificate,
     /// The handshake could not be decoded.

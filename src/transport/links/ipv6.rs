@@ -34,7 +34,10 @@ pub(crate) fn listen_as(
             match listen((Ipv6Addr::UNSPECIFIED, first.port()).into()) {
                 Ok(incoming) => return incoming,
                 Err(error) => {
-                    tracing::warn!(%error, "this server's name has only IPv6 addresses; trying again")
+                    tracing::warn!(
+                        %error,
+                        "failed to listen on IPv6, which is required because this server's name resolves only to IPv6 addresses; retrying"
+                    )
                 }
             }
             sleep(10 * RETRY).await;

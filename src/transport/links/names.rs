@@ -64,7 +64,7 @@ impl Names {
         let (common, wanted) = (common_name(der), hosts.first().copied().unwrap_or(&own));
         if is_constrained && common.is_some() {
             return Err(format!(
-                "its authority has name constraints, so it needs {wanted:?} as an alternative name"
+                "its CA has name constraints, so it needs {wanted:?} as a subject alternative name"
             ));
         }
         names.extend(common);

@@ -56,7 +56,7 @@ impl<S: Unpin> Rechecked<S> {
                 .zip(self.opened)
                 .is_some_and(|(trust, opened)| !trust.leads_to_authority(&self.chain, opened))
             {
-                return Err(io::Error::other("the authority of its certificate is no longer trusted"));
+                return Err(io::Error::other("the CA that issued its certificate is no longer trusted"));
             }
             self.removals = removals;
         }

@@ -109,7 +109,8 @@ impl CallerSide {
             None => Key::derived(secret, REPLICAS).map(|key| (key.clone(), key.public))?,
             Some(text) => {
                 let parts = URL_SAFE_NO_PAD.decode(text).unwrap_or_default();
-                let damaged = || unusable("this worker's secret is damaged; copy all of it");
+                let damaged =
+                    || unusable("this worker's secret is truncated or corrupt; copy the complete secret");
                 let (seed, expected) = parts.split_first_chunk().ok_or_else(damaged)?;
                 let own = Key::new(seed)?;
                 (expected.len() == own.public.len()).then(|| (own, expected.to_vec())).ok_or_else(damaged)?
@@ -367,7 +368,7 @@ mod tests {
         assert!(configs(secret.as_bytes()).unwrap_err().to_string().contains("a worker's secret"));
         for len in [WORKER_PREFIX.len(), secret.len() - 2] {
             let error = CallerSide::new(&secret.as_bytes()[..len]).map(drop).unwrap_err().to_string();
-            assert!(error.contains("damaged") && !error.contains(&secret[..len]), "{error}");
+            assert!(error.contains("corrupt") && !error.contains(&secret[..len]), "{error}");
         }
     }
 }

@@ -136,7 +136,7 @@ impl Tls {
 
     /// Moves incoming handshakes to threads of their own.
     pub(crate) fn on_threads(self) -> Result<Self, TransportError> {
-        let threads = HandshakeThreads::start().map_err(unusable("the threads for handshakes"))?;
+        let threads = HandshakeThreads::start().map_err(unusable("the handshake threads"))?;
         Ok(Self { threads: Some(threads), ..self })
     }
 
@@ -191,7 +191,7 @@ impl Tls {
             self.identify(stream.get_ref().1.peer_certificates().unwrap_or_default().to_vec(), stream);
         self.check_names(&identity, peer).map_err(|reason| {
             CallError::stranger(LinkError::Tls(format!(
-                "its certificate is not that of server {peer}: {reason}"
+                "its certificate does not belong to server {peer}: {reason}"
             )))
         })?;
         Ok(stream)
@@ -236,7 +236,7 @@ impl Credentials {
 
     /// Parses `config`, and checks that its certificate is valid for this server.
     fn checked(config: &TlsConfig, names: Names, addresses: &Addresses) -> Result<Self, TransportError> {
-        let chain = certificates("the chain of certificates", &config.chain)?;
+        let chain = certificates("the certificate chain", &config.chain)?;
         let own = if let Names::PerServer(_, own) = names { own } else { ServerId::new(0) };
         // A server that lists itself with a wildcard address does not know under which host the others list it.
         let is_anywhere = |at: &String| at.parse::<SocketAddr>().is_ok_and(|at| at.ip().is_unspecified());
@@ -252,7 +252,7 @@ impl Credentials {
     }
 
     fn with_chain(config: &TlsConfig, chain: Vec<CertificateDer<'static>>) -> Result<Self, TransportError> {
-        let what = "the certificates of the authorities";
+        let what = "the CA certificates";
         let trust = Trust::new(certificates(what, &config.authorities)?, true).map_err(unusable(what))?;
         check_purposes(&trust, &chain)?;
         let key = PrivateKeyDer::from_pem_slice(&config.key).map_err(unusable("the private key"))?;
@@ -275,13 +275,16 @@ impl Credentials {
 
 /// Checks that a server with the authorities of `config` would accept its chain now.
 pub(crate) fn check_issuer(config: &TlsConfig) -> Result<(), TransportError> {
-    let what = "the certificates of the authorities";
+    let what = "the CA certificates";
     let trust = Trust::new(certificates(what, &config.authorities)?, true).map_err(unusable(what))?;
-    let what = "the chain of certificates";
+    let what = "the certificate chain";
     if trust.leads_to_authority(&certificates(what, &config.chain)?, UnixTime::now()) {
         return Ok(());
     }
-    Err(unusable(what)("none of the authorities confirms it; check those, and the intermediate certificates"))
+    Err(unusable(what)(
+        "it does not verify against any trusted CA; check that `authorities` contains the issuing CA and that `chain` \
+        includes all intermediate certificates",
+    ))
 }
 
 /// Checks that this server's certificate may be used for both sides of a connection.

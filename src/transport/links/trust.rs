@@ -294,7 +294,7 @@ pub fn own_certificate(
         Ok(parsed) => Some(parsed.subject_public_key_info().to_vec()),
         Err(_) => Certificate::parse(der)?.key_info(),
     };
-    let key_info = chain.first().and_then(key_info).ok_or("the certificate is damaged")?;
+    let key_info = chain.first().and_then(key_info).ok_or("the certificate is malformed")?;
     if key.public_key().is_some_and(|public| *public != *key_info) {
         return Err("the key does not belong to the first certificate".to_owned());
     }
@@ -330,18 +330,20 @@ fn explain(error: &Error) -> String {
             | Bad::UnsupportedSignatureAlgorithmForPublicKeyContext { .. },
         ) => UNSUPPORTED_SIGNATURE,
         Error::InvalidCertificate(Bad::Other(cause)) if cause.to_string() == "NameConstraintViolation" => {
-            "its certificate has a name that its authority may not issue"
+            "its certificate has a name that the name constraints of its CA do not permit"
         }
-        Error::InvalidCertificate(Bad::BadEncoding) => "a certificate is damaged",
+        Error::InvalidCertificate(Bad::BadEncoding) => "a certificate is malformed",
         _ if is_wrong_purpose(error) => {
             "the extended key usage of its certificate does not allow this side of TLS"
         }
         Error::InvalidCertificate(Bad::Other(cause)) => {
-            return format!("its certificate cannot be used ({cause}); is it that of an authority?");
+            return format!(
+                "its certificate cannot be used ({cause}); check that it is not a CA certificate"
+            );
         }
         Error::NoCertificatesPresented => "it has presented no certificate",
         Error::InvalidMessage(_) => "the other side does not speak TLS",
-        Error::PeerIncompatible(_) => "the two sides have no version of TLS or no cipher in common",
+        Error::PeerIncompatible(_) => "the two sides have no TLS version or no cipher suite in common",
         Error::AlertReceived(alert) => {
             return format!(
                 "the other side has refused the handshake ({alert:?}); does it trust this certificate?"

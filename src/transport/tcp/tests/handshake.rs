@@ -150,12 +150,12 @@ async fn refusing_server_explains_how_the_lists_differ() {
     let explained = |hello, refusal| explain(&one.links.shared, &hello, refusal);
     assert_eq!(
         explained(Hello { from: THREE, ..HELLO }, ConnectionRefusal::Unknown),
-        "server 3 is not in this server's list (1, 2), and either runs an older release or exceeds the limit of 32 such \
-         servers: stop it if it was removed, or give all servers the same list"
+        "server 3 is not in this server's list (1, 2), and cannot be accepted as a guest, because it runs an older release or the \
+         limit of 32 guests has been reached; stop it if it was removed, or configure the same membership on all servers"
     );
     assert_eq!(
         explained(Hello { to: THREE, ..HELLO }, ConnectionRefusal::WrongServer),
-        "server 2 expects server 3 at this address; correct its list of servers"
+        "server 2 expects server 3 at this address; correct the server addresses in its configuration"
     );
 }
 

@@ -148,7 +148,7 @@ async fn server_with_a_wildcard_certificate_is_refused() {
         async { tokio::join!(impostor.accept(Box::new(accepted)), honest.connect(Box::new(stream), TWO)) }
             .await;
     let error = connected.err().unwrap().to_string();
-    assert!(error.contains("not that of server 2: it is for [\"*."), "{error}");
+    assert!(error.contains("does not belong to server 2: it is for [\"*."), "{error}");
 }
 
 #[tokio::test]
