@@ -23,15 +23,18 @@ pub(super) fn verify(
     nonce: &str,
     token: &[u8],
 ) -> Result<(String, Vec<u8>), String> {
-    let fields = parse(token).ok_or("its response is not one of DIGEST-MD5")?;
+    let fields = parse(token).ok_or("its response is not a valid DIGEST-MD5 response")?;
     let field = |name: &str| fields.get(name).map(String::as_str);
-    let needed = |name| field(name).ok_or_else(|| format!("its response has no {name}"));
+    let needed = |name| field(name).ok_or_else(|| format!("its response is missing the field {name}"));
     let (user, response) = (needed("username")?, needed("response")?);
     if field("nonce") != Some(nonce) || field("nc") != Some(FIRST) {
-        return Err(format!("its response for {user:?} answers another challenge, so it may be a replay"));
+        return Err(format!(
+            "its response for {user:?} answers a different challenge, so it may be a replay"
+        ));
     }
     if field("qop").is_some_and(|qop| qop != "auth") {
-        return Err("it asks for more protection than `auth`; use TLS for that".to_owned());
+        return Err("it requested an unsupported quality of protection; use `auth`, with TLS for encryption"
+            .to_owned());
     }
     let exchange = Exchange {
         user,
@@ -201,9 +204,9 @@ mod tests {
             (respond("n", "eve\n", "").token, "there is no user \"eve\\n\""),
             (respond("old", "ann", "secret").token, "may be a replay"),
             (respond("old", "ann", "secret").token.replace("\"old\"", "\"n\""), "is wrong"),
-            (right.replace("qop=auth", "qop=auth-conf"), "more protection"),
-            (format!("{right},username=bob"), "not one of DIGEST-MD5"),
-            ("username=\"ann".to_owned(), "not one of DIGEST-MD5"),
+            (right.replace("qop=auth", "qop=auth-conf"), "quality of protection"),
+            (format!("{right},username=bob"), "not a valid DIGEST-MD5 response"),
+            ("username=\"ann".to_owned(), "not a valid DIGEST-MD5 response"),
             (String::new(), "has no username"),
         ] {
             let error = verify(&users(), "n", token.as_bytes()).unwrap_err();

@@ -56,7 +56,11 @@ impl Auth {
     }
 
     fn keep_out(&self) -> Translation {
-        tracing::warn!(client = self.address(), "a client was disconnected, because it has not logged in");
+        tracing::warn!(
+            client = self.address(),
+            "a client was disconnected, because it has not logged in and this server requires authentication; configure the client's \
+             credentials"
+        );
         (vec![answer(ReplyKind::AuthRefusal { err: LOGIN_REQUIRED, has_token: false })], true)
     }
 
@@ -79,7 +83,8 @@ impl Auth {
             "ensemble" => {
                 tracing::warn!(
                     client = self.address(),
-                    "a client was disconnected, because it expects another ensemble"
+                    "a client was disconnected, because it expects an ensemble name that is not in ensembleAuthName; check the \
+                     client's connection string"
                 );
                 return (Vec::new(), true);
             }
@@ -91,7 +96,7 @@ impl Auth {
         let scheme: String = packet.scheme.chars().take(40).collect();
         tracing::warn!(
             client = self.address(),
-            "a client's credentials of the scheme {scheme:?} were refused"
+            "a client's credentials for the scheme {scheme:?} were rejected"
         );
         (vec![NodeRequest::refuse(ErrorCode::AuthFailed)], true)
     }
@@ -99,7 +104,8 @@ impl Auth {
     fn handle_token(&mut self, now: Time, token: &[u8]) -> Translation {
         let step = match self.login.as_mut().zip(self.access.as_ref()) {
             Some((login, access)) => login.step(access, now, token),
-            None => Err("this server has no SASL; configure it, or turn it off in the client".to_owned()),
+            None => Err("SASL is not configured on this server; configure it, or disable SASL in the client"
+                .to_owned()),
         };
         let reason = match step {
             Ok(Step { token, user }) => {

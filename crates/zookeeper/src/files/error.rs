@@ -26,7 +26,7 @@ pub enum ReadError {
     /// A snapshot is compressed with Snappy.
     #[error(
         "{0} is compressed with Snappy, which is not supported. Start ZooKeeper once with this directory and without \
-         zookeeper.snapshot.compression.method, so that it writes another snapshot"
+         zookeeper.snapshot.compression.method, so that it writes an uncompressed snapshot"
     )]
     Snappy(PathBuf),
     /// A file is damaged in a way that a crash of the server does not explain.

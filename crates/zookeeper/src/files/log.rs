@@ -41,7 +41,7 @@ impl<R: Read> LogReader<R> {
             };
         }
         if Decoder::new(header).int() != Ok(MAGIC) {
-            return Err(invalid("it lacks the magic number of a ZooKeeper log"));
+            return Err(invalid("it does not start with the magic number of a ZooKeeper log"));
         }
         Ok(Some(Self { source, at: 0 }))
     }

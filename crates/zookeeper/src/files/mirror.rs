@@ -147,7 +147,9 @@ impl ZooKeeperMirror {
             // The ensemble was reconfigured. Fail, because the next leader may be missing from the caller's list of
             // servers.
             Packet::COMMIT_AND_ACTIVATE | Packet::INFORM_AND_ACTIVATE => {
-                return Err(invalid("the list of servers has changed, so start again"));
+                return Err(invalid(
+                    "the ensemble's membership has changed, so the command must be restarted",
+                ));
             }
             other => return Err(invalid(format!("it sent an unexpected packet of kind {other}"))),
         }

@@ -25,7 +25,7 @@ const DIGEST_LEN: usize = 33;
 /// moment when the snapshot was complete.
 pub(super) fn read(source: &mut Source<impl Read>) -> io::Result<(Database, Option<TreeDigest>)> {
     if source.fixed::<i32>()? != MAGIC {
-        return Err(invalid("it lacks the magic number of a ZooKeeper snapshot"));
+        return Err(invalid("it does not start with the magic number of a ZooKeeper snapshot"));
     }
     let version: i32 = source.fixed()?;
     if version != VERSION {

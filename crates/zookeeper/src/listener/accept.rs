@@ -49,7 +49,9 @@ impl Acceptor {
                         // Most likely the process has no file descriptor left. The storage needs descriptors too, so
                         // free some by closing connections that have no session.
                         let closed = self.server.options.registry.close_sessionless(CLOSED_AT_ONCE);
-                        tracing::warn!(%error, closed, "cannot accept client connections at the moment");
+                        tracing::warn!(%error, closed,
+                            "cannot accept client connections at the moment, most likely because the process is out of file \
+                             descriptors; retrying. If this repeats, raise the open file limit (ulimit -n)");
                         sleep(ACCEPT_PAUSE).await;
                     }
                 },

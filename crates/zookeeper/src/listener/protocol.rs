@@ -38,14 +38,16 @@ pub(super) async fn serve_client<S: AsyncRead + AsyncWrite + Unpin + Send>(
     if first != GREETING_START {
         return match ConnectionTask::new(server, stopping, registration, stream, identities, deadline) {
             Ok(task) => task.await,
-            Err(error) => tracing::warn!(%error, "cannot serve a client: there is no entropy"),
+            Err(error) => tracing::warn!(%error,
+                "cannot serve a client, because the operating system's random number generator failed"),
         };
     }
     if !server.access.admits(&identities) {
         let client = identities.first().map(|address| &*address.id);
         return tracing::warn!(
             client,
-            "a client of quorate's own protocol was refused: it cannot log in by a required scheme"
+            "rejected a client that uses quorate's native protocol, because it is not authenticated by any of the required schemes; \
+             check enforce.auth.schemes and sessionRequireClientSASLAuth"
         );
     }
     let identities = identities.into_iter().chain(server.access.common_identity()).collect();

@@ -11,10 +11,12 @@ use super::message::Principal;
 #[non_exhaustive]
 pub enum KeytabError {
     /// The file is not a keytab, or is damaged.
-    #[error("it is not a keytab, or is damaged")]
+    #[error("it is not a keytab, or is corrupt")]
     Damaged,
     /// There is no key of the principal that can be used. The field lists the principals that have one.
-    #[error("it has no key of that principal for AES, and RC4 is not supported; it has such keys for {0:?}")]
+    #[error(
+        "it has no AES key for that principal, and RC4 is not supported; the principals with AES keys are {0:?}"
+    )]
     NoKey(Vec<String>),
 }
 

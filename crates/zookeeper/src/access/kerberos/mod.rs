@@ -117,15 +117,16 @@ impl Kerberos {
     pub(super) fn accept(&self, now: WallTime, token: &[u8]) -> Result<(Exchange, Vec<u8>), String> {
         let now = u64::try_from(now.as_millis() / 1_000).unwrap_or(0);
         let Request { wants_reply, service, ticket, authenticator } =
-            Request::parse(token).ok_or("its token is not one of Kerberos")?;
+            Request::parse(token).ok_or("its token is not a valid Kerberos token")?;
         let ticket = self.open(&service, &ticket, now)?;
         let client = &ticket.client;
         let plain = ticket.key.decrypt(AUTHENTICATOR, authenticator.bytes);
         let proof = plain.as_deref().and_then(Authenticator::parse).filter(|proof| proof.client == *client);
-        let proof = proof.ok_or_else(|| format!("it lacks the key of the ticket of {client:?}"))?;
+        let proof =
+            proof.ok_or_else(|| format!("its authenticator does not match the ticket of {client:?}"))?;
         if proof.time.abs_diff(now) > SKEW {
             return Err(format!(
-                "the clock of {client:?} is more than {SKEW} s off, or the log-in is a replay"
+                "the clock of {client:?} is more than {SKEW} s off, or the log-in is a replay; check that the clocks are synchronised"
             ));
         }
         self.remember(now, proof.time, authenticator.bytes)
@@ -134,7 +135,7 @@ impl Kerberos {
             (self.user(client, &service), proof.key.clone().unwrap_or_else(|| ticket.key.clone()));
         let mut exchange = Exchange { user, key, sequence: proof.sequence, has_offered: false };
         let token = if wants_reply { proof.reply(&ticket.key) } else { exchange.offer() };
-        Ok((exchange, token.ok_or("the answer cannot be encrypted")?))
+        Ok((exchange, token.ok_or("the server's response could not be encrypted")?))
     }
 
     /// Decrypts a ticket, and checks that it is valid now.
@@ -144,9 +145,11 @@ impl Kerberos {
         let keys = self.shared.keys.read();
         let keys = keys.iter().filter(|(owner, key)| owner == service && key.kind == kind);
         let plain = keys.filter_map(|(_, key)| key.decrypt(TICKET, ticket.bytes)).next();
-        let plain = plain.ok_or_else(|| format!("no key in the keytab opens its ticket for {service:?}"))?;
+        let plain = plain.ok_or_else(|| {
+            format!("no key in the keytab decrypts its ticket for {service:?}; check that the keytab is up to date")
+        })?;
         let ticket = Ticket::parse(&plain).ok_or(
-            "its ticket is malformed, or its session key is not one of AES but, for example, of RC4",
+            "its ticket is malformed, or has a session key of an unsupported type such as RC4; only AES is supported",
         )?;
         if ticket.is_invalid || ticket.valid_from > now + SKEW {
             return Err(format!("the ticket of {:?} is not valid yet", ticket.client));
@@ -163,7 +166,9 @@ impl Kerberos {
             seen.pop_first();
         }
         if seen.len() >= MAX_REMEMBERED {
-            return Err("is one of too many within five minutes");
+            return Err(
+                "exceeds the capacity of the replay cache, because there were too many log-ins within five minutes",
+            );
         }
         seen.insert((time, Sha256::digest(authenticator).into())).then_some(()).ok_or("is a replay")
     }
@@ -194,12 +199,15 @@ impl Exchange {
     /// Handles a further token. Returns the server's token, or else the user once the exchange is complete.
     pub(super) fn step(&mut self, token: &[u8]) -> Result<(Option<Vec<u8>>, Option<String>), String> {
         if !self.has_offered {
-            return Ok((Some(self.offer().ok_or("the answer cannot be signed")?), None));
+            return Ok((Some(self.offer().ok_or("the server's response could not be signed")?), None));
         }
         match self.key.unwrap(token).as_deref() {
             Some([NO_LAYER, _, _, _, ..]) => Ok((None, Some(self.user.clone()))),
-            Some(_) => Err(format!("{:?} asks for a security layer; use TLS for that", self.user)),
-            None => Err(format!("the last token of {:?} has a wrong signature", self.user)),
+            Some(_) => Err(format!(
+                "{:?} requested a SASL security layer, which is not supported; use TLS for integrity and encryption",
+                self.user
+            )),
+            None => Err(format!("the last token of {:?} has an invalid signature", self.user)),
         }
     }
 

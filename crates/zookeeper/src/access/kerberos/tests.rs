@@ -127,10 +127,10 @@ fn wrong_log_in_is_refused_with_its_reason() {
         (Attempt { valid: (0, NOW - SKEW - 1), ..GOOD }.token(), 2, "has expired"),
         (Attempt { valid: (NOW + SKEW + 1, NOW + 999), ..GOOD }.token(), 2, "not valid yet"),
         (Attempt { time: NOW - SKEW - 1, ..GOOD }.token(), 2, "more than 300 s off"),
-        (Attempt { service_key: 3, ..GOOD }.token(), 2, "no key in the keytab opens"),
-        (Attempt { session_key: 3, ..GOOD }.token(), 2, "lacks the key"),
-        (Attempt { prover: "eve", ..GOOD }.token(), 2, "lacks the key"),
-        (GOOD.token(), 3, "wrong signature"),
+        (Attempt { service_key: 3, ..GOOD }.token(), 2, "no key in the keytab decrypts"),
+        (Attempt { session_key: 3, ..GOOD }.token(), 2, "does not match the ticket"),
+        (Attempt { prover: "eve", ..GOOD }.token(), 2, "does not match the ticket"),
+        (GOOD.token(), 3, "invalid signature"),
     ] {
         let error = log_in(&service, &token, signer).unwrap_err();
         assert!(error.contains(reason), "{reason}: {error}");
