@@ -160,7 +160,12 @@ impl AdminService {
             } else {
                 let of_service = quorate::hooks::why_unready(&node);
                 Health::NotReady(
-                    of_service.unwrap_or("this replica waits until it votes, or all voters serve").to_owned(),
+                    of_service
+                        .unwrap_or(
+                            "this replica is not ready yet; after startup it waits until it is a voter or all voters are serving, \
+                             and until any state machines have been compared with a quorum's",
+                        )
+                        .to_owned(),
                 )
             })
         };

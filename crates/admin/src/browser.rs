@@ -110,7 +110,8 @@ impl Browser {
     }
 
     fn client(&self, node: &Node) -> Result<Client, BrowseError> {
-        let no_runtime = "there is no tokio runtime; serve this page inside the future that you pass to `quorate::with_tokio`";
+        let no_runtime = "cannot browse the tree, because there is no tokio runtime; serve this page inside the future that you pass to \
+             `quorate::with_tokio`";
         let runtime = Handle::try_current().map_err(|_| BrowseError::Unavailable(no_runtime.to_owned()))?;
         let (mut clients, now) = (self.clients.lock(), node.clock().now().time);
         if let Some((client, last_used)) = clients.get_mut(&runtime.id()) {
