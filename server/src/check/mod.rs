@@ -145,15 +145,16 @@ impl Report {
         let config = TcpConfig::new(cluster, plan.server(), unused, peers.addresses.clone(), security);
         match self.check(try_handshake(&config).await.map_err(RunError::from)) {
             Some(Err(reason)) if reason.starts_with("no trusted authority") => self.problem(
-                "no authority in ssl.quorum.trustStore has issued the certificate in ssl.quorum.keyStore; add it to the trust \
-                 store, or the missing certificates to the key store",
+                "no authority in ssl.quorum.trustStore issued the certificate in ssl.quorum.keyStore; add the issuing CA to the \
+                 trust store, or the missing intermediate certificates to the key store",
             ),
             Some(Err(reason)) if reason.starts_with("a signature is wrong") => self.problem(
-                "no authority in ssl.quorum.trustStore confirms the certificate in ssl.quorum.keyStore, though one has the \
-                 name of its issuer; add the right one, which needs at least 2,048 bits if its key is RSA",
+                "no authority in ssl.quorum.trustStore verifies the certificate in ssl.quorum.keyStore, although a CA there has its \
+                 issuer's name; add the CA certificate that signed it, whose key needs at least 2,048 bits if it is RSA",
             ),
             Some(Err(reason)) => self.problem(format!(
-                "a server with ssl.quorum.keyStore is refused by one with ssl.quorum.trustStore: {reason}"
+                "the servers would reject each other, because a test handshake with ssl.quorum.keyStore and ssl.quorum.trustStore \
+                 failed: {reason}"
             )),
             _ => {}
         }
@@ -202,7 +203,7 @@ impl Report {
             let which = if pem.validity == pem.own_validity {
                 "the certificate"
             } else {
-                "an authority of the certificate"
+                "a CA certificate for the certificate"
             };
             let text = format!("{which} in {file} {warning}; renew it");
             if pem.own_validity.until < now { self.problem(text) } else { self.note(text) }

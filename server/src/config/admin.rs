@@ -45,7 +45,7 @@ pub(super) fn parse(settings: &mut Settings, algorithm: DigestAlgorithm) -> Admi
         let fix = "write admin.forceHttps=true, and ssl.quorum.trustStore.location=/path/ca.pem";
         settings.problem(Problem::at(
             entry,
-            "certificates cannot be demanded without TLS and its authorities",
+            "client certificates can be required only with HTTPS and a trust store",
             fix,
         ));
     }
@@ -61,7 +61,7 @@ fn address(settings: &mut Settings) -> Option<HostPort> {
     let host = settings.text("admin.serverAddress").unwrap_or_else(|| "127.0.0.1".to_owned());
     let port = settings.port("admin.serverPort").unwrap_or(8080);
     if let Some(entry) = settings.entry("admin.commandURL").filter(|entry| entry.value != "/commands") {
-        settings.warn(&entry, "the commands are always at /commands");
+        settings.warn(&entry, "this setting has no effect: the commands are always at /commands");
     }
     enabled.then(|| HostPort::new(host, port))
 }

@@ -49,7 +49,11 @@ fn servers(settings: &mut Settings, lines: Vec<(String, Entry)>) -> BTreeMap<u64
         if secure != ";" && settings.entry("secureClientPort").is_none() {
             let fix =
                 format!("write secureClientPort={}", secure.rsplit([';', ':']).next().unwrap_or_default());
-            settings.problem(Problem::at(&entry, "the secure client port is not taken from this line", fix));
+            settings.problem(Problem::at(
+                &entry,
+                "quorate does not read the secure client port from this line",
+                fix,
+            ));
         }
         let line = match line.trim_end_matches(';').parse::<ServerLine>() {
             Ok(line) => line,

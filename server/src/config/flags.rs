@@ -75,7 +75,7 @@ pub(super) fn add(settings: &mut Settings, java: &JavaFlags) {
             }
             Some(other) if flag.is_certain || !is_protection || other.value == entry.value => continue,
             Some(other) => {
-                Some(format!("{} has another value, and only a shell knows which counts", other.place))
+                Some(format!("{} sets a different value, and quorate cannot tell which one applies without running the script", other.place))
             }
             None if chosen.len() == MAX_SETTINGS => {
                 let error = format!("there are more than the limit of {MAX_SETTINGS} Java properties");
@@ -83,14 +83,15 @@ pub(super) fn add(settings: &mut Settings, java: &JavaFlags) {
             }
             // The key is refused with any value.
             None if matches!(check_unused(key, &entry.value), KeyCheck::Refuse { .. }) => None,
-            None if flag.is_computed => Some("only a shell could compute this value".to_owned()),
+            None if flag.is_computed => Some("quorate cannot determine this value without running the script".to_owned()),
             None if flag.is_certain => None,
             None if relaxes => {
-                Some("it weakens a protection, and may not reach ZooKeeper as written".to_owned())
+                Some("this flag weakens security, and quorate cannot tell whether the script really passes it to ZooKeeper".to_owned())
             }
             None => {
                 settings
-                    .warn(&entry, format!("`{key}` counts, although it may not reach ZooKeeper as written"));
+                    .warn(&entry, format!(
+                        "`{key}` is applied, although quorate cannot tell whether the script really passes it to ZooKeeper"));
                 None
             }
         };

@@ -119,23 +119,23 @@ fn uncertain_flag_adds_a_protection_but_removes_none() {
 fn line_that_could_hide_a_protection_is_refused() {
     let many: String = (0..5_000).map(|number| format!(" -Dzookeeper.key{number}=1")).collect();
     for (script, error) in [
-        ("JVMFLAGS=\"-Xmx1g $(cat /flags)\"", "could compute these flags"),
-        ("A=`cat /flags`; [ -n \"$B\" ] && A=-Xmx1g; JVMFLAGS=$A", "could compute these flags"),
-        ("JVMFLAGS=-Dzookeeper.audit.enable=$UNSET", "could compute this value"),
+        ("JVMFLAGS=\"-Xmx1g $(cat /flags)\"", "cannot determine these flags"),
+        ("A=`cat /flags`; [ -n \"$B\" ] && A=-Xmx1g; JVMFLAGS=$A", "cannot determine these flags"),
+        ("JVMFLAGS=-Dzookeeper.audit.enable=$UNSET", "cannot determine this value"),
         (
             "A=true; [ -n \"$B\" ] && A=false; JVMFLAGS=-Dzookeeper.audit.enable=$A",
-            "could compute this value",
+            "cannot determine this value",
         ),
         (
             &format!("JVMFLAGS=-Dzookeeper.audit.enable=false; true && JVMFLAGS+=' {AUDIT}'"),
-            "has another value",
+            "sets a different value",
         ),
-        ("JVMFLAGS=@/conf/flags", "no file with further flags"),
-        (". $(dirname $0)/login.env", "could find the file"),
+        ("JVMFLAGS=@/conf/flags", "JVM options files"),
+        (". $(dirname $0)/login.env", "cannot determine which file"),
         (". /conf/none", "does not exist"),
         (". /conf/locked", "it is locked"),
         (". /conf/java.env", "scripts are sourced"),
-        ("eval \"$A\"", "could run `eval`"),
+        ("eval \"$A\"", "cannot evaluate `eval`"),
         ("JVMFLAGS=\"-Xmx1g\n", "is not closed"),
         (&format!("A=a;{}", "A=$A$A;".repeat(40)), "beyond the limit"),
         (&format!("JVMFLAGS=\"{AUDIT}{many}\""), "limit of 4096"),

@@ -63,7 +63,9 @@ pub(crate) fn server_id(
                 .filter(|(_, server)| is_host(&server.line.quorum.host, host));
             let error = || {
                 invalid(
-                    format!("not exactly one server has the host {host:?}"),
+                    format!(
+                        "cannot derive the server id, because no server or more than one has the host {host:?}"
+                    ),
                     "correct ZOO_SERVERS, or write a number",
                 )
             };
@@ -73,7 +75,7 @@ pub(crate) fn server_id(
     };
     match (stored.and_then(|text| text.split_whitespace().next()), wanted) {
         (Some(old), Some(wanted)) if old != wanted => Err(invalid(
-            format!("it is {wanted:?}, but the volume is that of server {old:?}"),
+            format!("the id is {wanted:?}, but the volume is that of server {old:?}"),
             "mount the right volume",
         )),
         (Some(old), _) => Ok(old.to_owned()),

@@ -30,8 +30,8 @@ const MAX_SCRIPTS: usize = 64;
 const MAX_EXPANDED: usize = 4 << 20;
 
 /// What to do about a line that cannot be read with certainty.
-const WRITE_IT_OUT: &str = "it could hide a log-in or another protection. Write its flags out, or move zoo.cfg to a directory \
-                            without this script, and write the settings into it";
+const WRITE_IT_OUT: &str = "a security setting could be missed as a result. Write the flags literally, or move zoo.cfg to a \
+                            directory without this script and put the settings in zoo.cfg";
 
 /// The variables and files of the machine.
 pub(crate) trait Surroundings {
@@ -211,7 +211,9 @@ impl Shell<'_> {
         let rest = words.get(1..).unwrap_or_default();
         match (&*first, rest) {
             ("." | "source", [file, ..]) => return self.source(file, place, command.is_conditional),
-            ("eval", _) => return self.refuse(place, "only a shell could run `eval`"),
+            ("eval", _) => {
+                return self.refuse(place, "quorate does not run scripts, so it cannot evaluate `eval`");
+            }
             ("unset", names) => {
                 let names = names.iter().map(|name| script::literal(name));
                 return names.for_each(|name| self.assign(&name, &[], place, command.is_conditional));
@@ -285,7 +287,7 @@ impl Shell<'_> {
                         if is_for_jvm(assigned) {
                             self.found
                                 .unread
-                                .insert(format!("{name} (it is not set here, and counts as empty)"));
+                                .insert(format!("{name} (it is not set here, and is treated as empty)"));
                         }
                         cells.push(cell('$', line, Kind::Unset));
                     }
@@ -307,11 +309,10 @@ impl Shell<'_> {
             let is_file =
                 ["@", "-XX:Flags=", "-XX:VMOptionsFile="].iter().any(|start| text.starts_with(start));
             match (computed, word.first()) {
-                (Some(cell), _) if reaches_jvm => {
-                    self.refuse(&cell.place, "only a shell could compute these flags")
-                }
+                (Some(cell), _) if reaches_jvm => self
+                    .refuse(&cell.place, "quorate cannot determine these flags without running the script"),
                 (_, Some(cell)) if reaches_jvm && is_file => {
-                    self.refuse(&cell.place, "quorate reads no file with further flags of the JVM");
+                    self.refuse(&cell.place, "quorate does not read JVM options files");
                 }
                 _ => self.mentioned.extend(Flag::parse(word).map(|flag| (flag.identity(), flag))),
             }
@@ -322,7 +323,10 @@ impl Shell<'_> {
         let name = self.expand(word, place, Kind::Certain, "");
         let file = PathBuf::from(text(&name));
         if name.iter().any(|cell| cell.kind >= Kind::Alternative) || file.is_relative() {
-            return self.refuse(place, "only a shell could find the file that this line sources");
+            return self.refuse(
+                place,
+                "quorate cannot determine which file this line sources without running the script",
+            );
         }
         match self.surroundings.read(&file) {
             Ok(Some(_)) if self.found.read.len() >= MAX_SCRIPTS => {

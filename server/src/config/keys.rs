@@ -166,7 +166,7 @@ const WITHOUT_EFFECT: &[(&str, &str)] = &[
         "globalOutstandingLimit",
         "requests are limited for each connection, and at the leader by number and size",
     ),
-    ("IPAuthenticationProvider.usexforwardedfor", "only the address of a connection counts"),
+    ("IPAuthenticationProvider.usexforwardedfor", "only a connection's source address is used"),
     ("jaasLoginRenew", "a server needs no ticket of its own"),
     ("jute.maxbuffer.extrasize", "the log needs no extra room"),
     ("jvm.*", "quorate does not use a Java virtual machine"),
@@ -230,7 +230,7 @@ const WITHOUT_EFFECT: &[(&str, &str)] = &[
     ("txnLogSizeLimitInKb", "the size of a log segment is fixed at 64 MiB"),
     ("watcherClean*", "there is only one kind of watch manager"),
     ("watchManagerName", "there is only one kind of watch manager"),
-    ("znode.container.maxNeverUsedIntervalMs", "a container that has never had a child stays"),
+    ("znode.container.maxNeverUsedIntervalMs", "a container that has never had a child is not deleted"),
     ("znode.container.*", "an empty container is removed after znode.container.checkIntervalMs"),
 ];
 

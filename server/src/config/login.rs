@@ -58,14 +58,22 @@ pub(super) fn parse(settings: &mut Settings, java: &JavaFlags) -> LoginSettings 
             None if entry.value.is_empty() => {}
             None => {
                 let fix = "use one of the schemes digest, ip, sasl and x509, and remove the line";
-                settings.problem(Problem::at(&entry, "quorate cannot run a Java class", fix));
+                settings.problem(Problem::at(
+                    &entry,
+                    "quorate cannot load a Java authentication provider",
+                    fix,
+                ));
             }
         }
     }
     let mut required_schemes = settings.list("enforce.auth.schemes");
     match settings.enabled("enforce.auth.enabled") {
         Some(entry) if required_schemes.is_empty() => {
-            settings.problem(Problem::at(&entry, "no scheme is required", "write enforce.auth.schemes=sasl"));
+            settings.problem(Problem::at(
+                &entry,
+                "authentication is enforced, but no scheme is listed",
+                "write enforce.auth.schemes=sasl",
+            ));
         }
         Some(entry) => {
             let is_known = |scheme: &&String| ["digest", "ip", "sasl", "x509"].contains(&scheme.as_str());
@@ -111,7 +119,10 @@ pub(super) fn parse(settings: &mut Settings, java: &JavaFlags) -> LoginSettings 
         ensemble_names: settings.list("ensembleAuthName"),
         skips_acls: settings
             .relaxed("skipACL", Spelling::Exactly("yes"))
-            .map(|entry| settings.warn(&entry, "every client passes all ACLs"))
+            .map(|entry| {
+                settings
+                    .warn(&entry, "ACL checks are disabled, so every client can read and change every node")
+            })
             .is_some(),
     }
 }
@@ -124,7 +135,7 @@ fn name_rules(settings: &mut Settings) -> Option<String> {
         let fix = "write DEFAULT, or rules such as RULE:[1:$1@$0](.*@EXAMPLE)s/@.*//";
         settings.problem(Problem::at(
             &entry,
-            format!("the rules cannot be read from `{}` on", printable(rest)),
+            format!("the rules cannot be parsed, starting at `{}`", printable(rest)),
             fix,
         ));
     }
@@ -148,8 +159,8 @@ fn digest_algorithm(settings: &mut Settings) -> DigestAlgorithm {
         "SHA512" => DigestAlgorithm::Sha512,
         _ => {
             let fix =
-                "write SHA1, SHA-256, SHA-384 or SHA-512, and set the ACLs with the scheme digest again";
-            settings.problem(Problem::at(&entry, "quorate does not have this hash", fix));
+                "write SHA1, SHA-256, SHA-384 or SHA-512, and recreate the ACLs that use the digest scheme";
+            settings.problem(Problem::at(&entry, "quorate does not support this hash algorithm", fix));
             DigestAlgorithm::Sha1
         }
     }

@@ -200,7 +200,7 @@ fn max_buffer(settings: &mut Settings) -> u32 {
     if bytes > LARGEST_MAX_BUFFER.into() {
         settings.warn(
             &entry,
-            format!("the value is lowered to {LARGEST_MAX_BUFFER}; it limits only writes, not answers"),
+            format!("the value is lowered to {LARGEST_MAX_BUFFER}; it limits only writes, not responses"),
         );
     }
     u32::try_from(bytes).map_or(LARGEST_MAX_BUFFER, |bytes| bytes.min(LARGEST_MAX_BUFFER))
@@ -241,7 +241,7 @@ fn peers(settings: &mut Settings, servers: &BTreeMap<u64, EnsembleServer>, stand
             Some(stores) => PeerSecurity::Tls(stores.files()),
             None => {
                 let fix = "write ssl.quorum.keyStore.location=/path/peer.pem (private key and certificates) and \
-                           ssl.quorum.trustStore.location=/path/ca.pem (the authorities)";
+                     ssl.quorum.trustStore.location=/path/ca.pem (CA certificates)";
                 settings.problem(Problem::at(tls, "the key store or the trust store is not set", fix));
                 PeerSecurity::Unspecified
             }
@@ -331,7 +331,7 @@ fn snapshot_kib(settings: &mut Settings) -> Option<u32> {
     if kib <= 0 {
         settings.warn(
             &entry,
-            "without this limit, a server with large transactions may run out of memory at its next start",
+            "without this limit, a server with large transactions may run out of memory when it restarts",
         );
     }
     u32::try_from(kib.max(0)).ok()

@@ -18,7 +18,7 @@ pub(crate) fn read_jaas(
     let text = Properties::decode(input::read(file, MAX_STORE_LEN)?);
     jaas::section(&text, section, property).map_err(|(line, expected)| RunError::Unusable {
         file: file.to_owned(),
-        cause: format!("line {line} lacks {expected}"),
+        cause: format!("line {line} is missing {expected}"),
     })
 }
 
@@ -118,6 +118,7 @@ fn with_kerberos(
 
 #[cfg(not(feature = "kerberos"))]
 fn with_kerberos(_: Access, _: &LoginSettings, keytab: &Path, _: &str) -> Result<(Access, Keytab), RunError> {
-    let cause = "this program has no Kerberos; build it with --features kerberos".to_owned();
+    let cause =
+        "this binary was built without Kerberos support; build it with --features kerberos".to_owned();
     Err(RunError::Unusable { file: keytab.to_owned(), cause })
 }

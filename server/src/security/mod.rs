@@ -6,7 +6,7 @@ pub(crate) mod login;
 pub(crate) mod stores;
 pub(crate) mod trial;
 
-const DAMAGED: &str = "it is damaged, or is not a file of PEM, PKCS12 or JKS";
+const DAMAGED: &str = "it is corrupt, or is not a PEM, PKCS12 or JKS file";
 const WRONG_PASSWORD: &str = "its password is wrong or missing";
 
 /// The content of a store, in DER.

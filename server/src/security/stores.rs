@@ -146,10 +146,13 @@ fn pem(text: &str, password: &str) -> Result<Content, &'static str> {
     let blocks: Vec<_> = text.split("-----BEGIN ").skip(1).collect();
     for block in &blocks {
         let (label, rest) = block.split_once("-----").ok_or(DAMAGED)?;
-        let (body, _) =
-            rest.split_once("-----END ").ok_or("a block of PEM has no end, so the file may be cut off")?;
+        let (body, _) = rest
+            .split_once("-----END ")
+            .ok_or("a PEM block has no END line, so the file may be truncated")?;
         if body.contains("ENCRYPTED") {
-            return Err("its key is encrypted in OpenSSL's old way; convert it with openssl pkcs8 -topk8");
+            return Err(
+                "its key uses OpenSSL's legacy encryption, which is not supported; convert it with openssl pkcs8 -topk8",
+            );
         }
         let der = STANDARD.decode(body.split_whitespace().collect::<String>()).map_err(|_| DAMAGED)?;
         match label {

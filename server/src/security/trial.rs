@@ -37,18 +37,18 @@ pub(crate) async fn run(pem: &Pem, settings: &ClientTlsSettings) -> Trial {
     trial.hosts = chain::hosts(&parsed);
     if parsed.key_usage().ok().flatten().is_some_and(|usage| !usage.value.digital_signature()) {
         trial.problems.push(format!(
-            "the key usage of the certificate in {store} lacks digitalSignature; issue it again"
+            "the key usage of the certificate in {store} lacks digitalSignature; reissue the certificate with that usage"
         ));
     }
     let purposes = parsed.extended_key_usage().ok().flatten().map(|purposes| purposes.value);
     if purposes.is_some_and(|purposes| !purposes.server_auth && !purposes.any) {
         trial.problems.push(format!(
-            "the extended key usage of the certificate in {store} lacks serverAuth; issue it again"
+            "the extended key usage of the certificate in {store} lacks serverAuth; reissue the certificate with that usage"
         ));
     }
     let anonymous = ClientTlsSettings { client_auth: ClientAuth::None, ..settings.clone() };
     if let Err(reason) = handshake(pem, &anonymous, false).await {
-        let fix = "the key must fit one of ssl.ciphersuites and ssl.enabledProtocols";
+        let fix = "check that the key type is compatible with ssl.ciphersuites and ssl.enabledProtocols";
         trial.problems.push(format!("a handshake with {store} fails: {reason}; {fix}"));
         return trial;
     }
@@ -60,7 +60,7 @@ pub(crate) async fn run(pem: &Pem, settings: &ClientTlsSettings) -> Trial {
     let unusable: Vec<_> = authorities.iter().filter_map(|der| unusable_authority(der)).collect();
     let text = |name| {
         format!(
-            "clients of the authority {name:?} are refused, because its key is too weak or of an unsupported kind"
+            "clients with a certificate from the CA {name:?} are refused, because the CA's key is too weak or of an unsupported type"
         )
     };
     if unusable.len() == authorities.len() {
@@ -77,10 +77,11 @@ pub(crate) async fn run(pem: &Pem, settings: &ClientTlsSettings) -> Trial {
     if !authorities.iter().any(is_issuer) || purposes.is_some_and(|purposes| !purposes.client_auth) {
         let issuer = parsed.issuer().to_string();
         trial.notes.push(format!(
-            "no client certificate was tried, because the one in {store} cannot stand for one; clients must trust {issuer:?}"
+            "no client certificate was tried, because the certificate in {store} cannot be used as one; clients must trust {issuer:?}"
         ));
     } else if let Err(reason) = handshake(pem, settings, true).await {
-        findings.push(format!("a client with a certificate like that in {store} is refused: {reason}"));
+        findings
+            .push(format!("a test client that presented the certificate in {store} is refused: {reason}"));
     }
     trial.notes.extend(unusable.iter().map(text));
     trial
