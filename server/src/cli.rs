@@ -34,7 +34,7 @@ Examples:
   quorate shell ls /            List the children of the root on the server at localhost:2181
   quorate members zoo.cfg       List the servers of the ensemble; see also join, remove and replace
   quorate backup zoo.cfg FILE   Save a backup of the running ensemble
-  quorate check zoo.cfg         List what is in the way of a move from ZooKeeper
+  quorate check zoo.cfg         List what would block a migration from ZooKeeper
   quorate import zoo.cfg        Import the data of a stopped ZooKeeper server; see also mirror
   quorate lock /locks/build     Show who holds this lock, and who waits for it
   quorate up                    Run three servers on this machine, for development
@@ -68,14 +68,14 @@ enum Command {
     Server(Server),
     /// Run a server that is configured by the variables of ZooKeeper's official image
     ///
-    /// Writes zoo.cfg to $ZOO_CONF_DIR, unless another one is mounted there, and writes myid. With ZOO_MY_ID=hostname, the id is
-    /// that of the line in ZOO_SERVERS that has this machine's name. With QUORATE_PAUSED=true, it only waits, so that commands
+    /// Writes zoo.cfg to $ZOO_CONF_DIR, unless one is mounted there, and writes myid. With ZOO_MY_ID=hostname, the id comes from
+    /// the line in ZOO_SERVERS that has this machine's name. With QUORATE_PAUSED=true, no server starts, so that commands
     /// such as `restore` can run in the container. All commands read the variables if they are given $ZOO_CONF_DIR/zoo.cfg.
     Container(container::ContainerOptions),
     /// List everything that would keep a server from starting, or from importing ZooKeeper's data
     ///
-    /// Reads the configuration, the Java properties and ZooKeeper's data, and tries the certificates with handshakes in memory.
-    /// Names its sources, and ends with the protections that the server will have. Changes nothing. ZooKeeper may still run.
+    /// Reads the configuration, the Java properties and ZooKeeper's data, and tests the certificates with in-memory handshakes.
+    /// Lists the files that it read, and summarises the server's security settings. Changes nothing, so ZooKeeper can keep running.
     Check(ConfigFile),
     /// Start a server in the background
     ///
@@ -102,7 +102,7 @@ enum Command {
     /// Show the servers of the running ensemble
     ///
     /// Prints them as in ZooKeeper's dynamic configuration. If a server is being added or replaced, prints the new list
-    /// too. With the address of an embedded server and its secret, prints roles, zones and problems.
+    /// too. With the address of an embedded server and its secret, prints roles, zones and health problems.
     Members(members::MembersOptions),
     /// Add servers to the running ensemble, or change their roles or addresses
     ///
@@ -125,36 +125,36 @@ enum Command {
     /// The backup is a point-in-time copy of all nodes, ACLs and sessions. Run this on a server's machine, as the OS
     /// user that runs the server. Only that user can read the file. For scheduled backups, set backup.dir in zoo.cfg.
     Backup(BackupOptions),
-    /// Move the data of a stopped server away, and keep it under another name
+    /// Move the data of a stopped server aside, and keep it under a different name
     ///
-    /// The server can then be restored, or get the data from the others. It does not vote until it has. ZooKeeper's data stays where
-    /// it is.
+    /// You can then restore a backup, or let the server resynchronise from the others. It does not vote until it has data again.
+    /// ZooKeeper's data is left in place.
     MoveAway(ConfigFile),
     /// Restore a backup as the data of a new ensemble
     ///
     /// Stop all servers, and run `move-away` for each. Then restore the same backup for one server or for all. The new ensemble
-    /// serves once a majority of its voters runs. Servers without data get it from the others.
+    /// starts serving once a majority of its voters is running. Servers without data receive it from the others.
     Restore(RestoreOptions),
     /// Start a new ensemble from the data of one server, after most of the others were lost
     ///
     /// Run this for one stopped server: the one with the newest data. Without --accept-loss, the command only shows how new the
-    /// data is. The old data is kept beside the new. The new ensemble serves once a majority of the voters in ZOO_CFG runs, so
+    /// data is. The old data is retained. The new ensemble starts serving once a majority of the voters in ZOO_CFG is running, so
     /// start the others without data. To continue with fewer servers, shorten the list and name the others with --lost.
     Recover(RecoverOptions),
     /// Save the data of an embedded replica as a backup, after most of the others were lost
     ///
-    /// Needs no quorum, and changes nothing in the directory. The replica may still run. The backup also has the last writes in its
+    /// Needs no quorum, and changes nothing in the directory. The replica can keep running. The backup includes the last writes in its
     /// log, which may never have been acknowledged. Start the new replicas with `found_from` and this file.
     Rescue(backup::RescueOptions),
     /// Skip a transaction on which a service's own state machine panics
     ///
     /// For a service that embeds its servers. Stop all of them, and run this for the directory of each. From then on, their
-    /// machines do not get this transaction.
+    /// state machines skip this transaction.
     Skip(SkipOptions),
     /// Export a tree as JSON Lines, for people and scripts
     ///
-    /// Prints one line for each node: path, data, ACL. Of the ensemble's own /zookeeper, it has only the quotas.
-    /// The nodes are read one after the other; use `backup` for a point-in-time copy.
+    /// Prints one line for each node: path, data, ACL. From the /zookeeper subtree, only the quotas are included.
+    /// The nodes are read one at a time; use `backup` for a point-in-time copy.
     Dump(DumpOptions),
     /// Create nodes from JSON Lines
     ///
@@ -187,11 +187,11 @@ enum Command {
     /// Print the secret for the workers of an embedded ensemble
     ///
     /// It is derived from the replicas' secret. It can read and write data, but cannot join the quorum, save a backup or change the
-    /// members.
+    /// membership.
     WorkerSecret(SecretOptions),
     /// Run a whole ensemble on this machine, for development
     ///
-    /// Prints the connection string and the status of the servers, until Ctrl-C. Each server is a process of its own. To watch
+    /// Prints the connection string and the status of the servers, until Ctrl-C. Each server is a separate process. To watch
     /// a failover, kill the leader by its process id; it starts again after 5 seconds.
     Up(up::UpOptions),
     /// Run one server of `quorate up`; for internal use

@@ -43,7 +43,7 @@ impl SecretOptions {
         match address {
             Some(address) => Ok(Some(Operator::new(builder(address, Some(&self.required()?))))),
             None if self.secret_file.is_some() => Err(format!(
-                "--secret-file needs an address, host:port, in the place of {}",
+                "--secret-file is for embedded servers, so specify an address (host:port) instead of {}",
                 target.display()
             )
             .into()),

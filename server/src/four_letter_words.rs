@@ -24,7 +24,9 @@ pub enum WordError {
         source: io::Error,
     },
     /// There was no answer in time.
-    #[error("{0}: no answer in time; is the server overloaded, or is another program at this port?")]
+    #[error(
+        "{0}: no answer in time; is the server overloaded, or is a different program listening on this port?"
+    )]
     Timeout(String),
 }
 

@@ -66,7 +66,11 @@ async fn read(options: &HoldersOptions) -> Result<Vec<Contender>, Box<dyn Error>
             Err(format!("the holder of {path} is unknown, because ACLs hide {count} of its clients; use --auth").into())
         }
         Survey { contenders, other_children: count @ 1.., .. } if contenders.is_empty() => {
-            Err(format!("the holder of {path} is unknown, because its {count} children are not named like those of a known recipe").into())
+            Err(format!(
+                "the holder of {path} is unknown, because the names of its {count} children do not match any known lock or election \
+                 recipe"
+            )
+            .into())
         }
         Survey { contenders, .. } => Ok(contenders),
     }

@@ -80,7 +80,8 @@ pub(crate) async fn main(MembersOptions { config, secret, voters }: MembersOptio
             operator.members().await.map(|members| table(&members)).map_err(Into::into)
         }
         (Ok(Some(operator)), Some(voters)) => {
-            let text = format!("The ensemble will have {voters} voters, as soon as enough replicas run.\n");
+            let text =
+                format!("The ensemble will have {voters} voters, as soon as enough replicas are running.\n");
             operator.set_voters(voters).await.map(|()| text).map_err(Into::into)
         }
         (Err(error), _) => Err(error),
@@ -220,7 +221,7 @@ fn change(config: &Path, change: &MemberChange) -> Result<String, Box<dyn Error>
             (200, members) => return Ok(format!("The members are now:\n{members}")),
             (202, _) => {
                 errln!(
-                    "waiting until the new servers have the data; to cancel, run `quorate remove` with their ids"
+                    "waiting until the new servers have caught up with the leader; to cancel, run `quorate remove` with their ids"
                 )
             }
             (_, reason) => return Err(reason.into()),

@@ -29,15 +29,15 @@ pub(crate) fn main(SkipOptions { directory, zxid }: &SkipOptions) -> ExitCode {
         Ok(all) => {
             let all: Vec<_> = all.iter().map(Zxid::to_string).collect();
             outln!(
-                "{}: the machines will skip {}. Do the same for every server, then start them. If a zxid is wrong, remove the file \
-                 `skipped` there first",
+                "{}: the state machines will skip {}. Run this command for every server, then start them. If a zxid is wrong, first \
+                 remove the file `skipped` from that directory",
                 directory.display(),
                 all.join(" and ")
             );
             ExitCode::SUCCESS
         }
         Err(error) => {
-            errln!("quorate: {}: nothing is skipped: {error}", directory.display());
+            errln!("quorate: {}: the transaction will not be skipped: {error}", directory.display());
             ExitCode::FAILURE
         }
     }

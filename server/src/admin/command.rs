@@ -22,7 +22,9 @@ pub(crate) fn ask(
         .admin
         .address
         .as_ref()
-        .ok_or("the admin server is off, but this command needs it; remove admin.enableServer=false")?;
+        .ok_or(
+            "this command needs the admin server, but the admin server is off; remove admin.enableServer=false and restart the \
+             server")?;
     let key = Key::read(&settings.data_dir).map_err(|error| {
         format!(
             "the key in {} cannot be read: {error}; is the server running, and are you the user who runs it?",

@@ -122,7 +122,7 @@ pub(super) async fn check(
         if !has_certificate && !login.required_schemes.is_empty() && !is_harmless(request.uri().path()) {
             return quorate_admin::parts::failure(
                 StatusCode::FORBIDDEN,
-                "clients must log in, so this needs admin.users",
+                "this server requires clients to log in, so this route is disabled until you set admin.users",
             )
             .into_response();
         }
@@ -137,7 +137,7 @@ pub(super) async fn check(
         if settings.users.iter().any(|user| user.0.as_bytes().ct_eq(digest.as_bytes()).into()) {
             return next.run(request).await;
         }
-        tracing::warn!(address = %caller.address, "a log-in at the admin server has failed: the name or the password is wrong");
+        tracing::warn!(address = %caller.address, "a log-in at the admin server has failed: the user name or password is wrong");
     }
     let challenge = [(header::WWW_AUTHENTICATE, r#"Basic realm="quorate", charset="UTF-8""#)];
     (StatusCode::UNAUTHORIZED, challenge, "log in as one of admin.users\n").into_response()

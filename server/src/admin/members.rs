@@ -114,14 +114,16 @@ fn describe(code: ErrorCode) -> String {
             format!("{code}. If those servers are running, check their addresses and read their logs")
         }
         ErrorCode::Unimplemented => {
-            "this server is standalone; write its own `server.` line and standaloneEnabled=false to its configuration, and restart it"
+            "this server is standalone, so its membership cannot change; add its own `server.` line and standaloneEnabled=false to \
+             its configuration, and restart it"
                 .to_owned()
         }
         ErrorCode::BadArguments => {
             "nothing was changed, because another running server has that address; use that server's id".to_owned()
         }
         ErrorCode::BadVersion => {
-            "another change of the members came in between; check `quorate members`, and run the command again".to_owned()
+            "the change was rejected, because a concurrent membership change completed first; check `quorate members`, and run the \
+             command again".to_owned()
         }
         _ => code.to_string(),
     }

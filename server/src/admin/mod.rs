@@ -198,7 +198,8 @@ fn key(data_dir: &Path) -> Option<Key> {
     let key = Key::create(data_dir);
     if let Err(error) = &key {
         tracing::warn!(
-            "the key for `quorate backup`, `join` and other commands could not be written to {}: {error}",
+            "the admin key could not be written to {}: {error}; `quorate backup`, `join` and other commands that need it will fail \
+             until you fix this and restart the server",
             data_dir.display()
         );
     }

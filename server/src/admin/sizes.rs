@@ -59,7 +59,9 @@ pub(super) async fn show(
 pub(crate) async fn measure(client: &Client, path: &str) -> Result<Value, (StatusCode, String)> {
     let mut subtrees = Vec::new();
     let note = match timeout(PATIENCE, count(client, path, &mut subtrees)).await {
-        Ok(Ok(())) if has_machines(client).await => "The states of the machines are not counted.".to_owned(),
+        Ok(Ok(())) if has_machines(client).await => {
+            "The sizes do not include the replicated state machines.".to_owned()
+        }
         Ok(Ok(())) => String::new(),
         Ok(Err(error)) => return Err((StatusCode::BAD_REQUEST, error.to_string())),
         Err(_) if subtrees.is_empty() => {
@@ -67,7 +69,7 @@ pub(crate) async fn measure(client: &Client, path: &str) -> Result<Value, (Statu
             return Err((StatusCode::SERVICE_UNAVAILABLE, late.to_owned()));
         }
         Err(_) => format!(
-            "Only what was reached within {} s is counted; name a path further down.",
+            "The scan stopped after {} s, so the sizes are incomplete; specify a deeper path.",
             PATIENCE.as_secs()
         ),
     };

@@ -85,7 +85,7 @@ pub(super) fn refuse_other_file(file: &Path) -> Result<(), Box<dyn Error>> {
         && matches!(check_stream(File::open(file)?.take(PIECE_LEN as u64)), Err(BackupError::Foreign))
     {
         return Err(format!(
-            "{} exists, and is not a backup; delete it, or name another file",
+            "{} exists and is not a backup, so it was not overwritten; delete it, or choose a different file",
             file.display()
         )
         .into());

@@ -138,7 +138,7 @@ pub(crate) fn advice(findings: &Findings, settings: &ServerSettings) -> Vec<Stri
     }
     if findings.acl_schemes.contains("sasl") && settings.login.jaas.is_none() {
         advice.push(format!(
-            "Some ACLs have the scheme sasl, but nobody can log in by SASL. Write {JAAS}=/path/jaas.conf"
+            "Some ACLs use the scheme sasl, but SASL is not configured, so no client can match them. Set {JAAS}=/path/jaas.conf"
         ));
     }
     if largest > settings.clients.max_buffer as usize {

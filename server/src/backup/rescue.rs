@@ -12,9 +12,9 @@ use crate::console::{errln, outln};
 /// The options of `quorate rescue`.
 #[derive(clap::Args, Clone, Debug)]
 pub(crate) struct RescueOptions {
-    /// The directory of the replica, which may still run
+    /// The data directory of the replica, which can keep running
     directory: PathBuf,
-    /// The file to write, in another directory
+    /// The file to write, in a different directory
     file: PathBuf,
 }
 
@@ -32,9 +32,9 @@ pub(crate) async fn rescue(options: &RescueOptions) -> ExitCode {
         outln!("Later data may be missing, because files are damaged: {damage}");
     }
     outln!(
-        "If several replicas are left, rescue each, and keep the file with the largest epoch and, among those, the largest zxid. \
-         Then stop all replicas, and move their directories away. Start all with `found_from` and that file, and without \
-         `may_found(false)`."
+        "If several replicas are left, rescue each one, and keep the file with the largest epoch and, among those, the largest zxid. \
+         Then stop all replicas, and move their data directories aside. Start every replica with that file passed to `found_from`, \
+         and without `may_found(false)`, which disables bootstrapping."
     );
     ExitCode::SUCCESS
 }

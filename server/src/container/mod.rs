@@ -38,7 +38,8 @@ pub(crate) async fn main(options: &ContainerOptions) -> ExitCode {
     let user = rustix::process::geteuid().as_raw();
     let advice = match &result {
         Err(RunError::InvalidConfig(_)) if is_written(&file()).unwrap_or(false) => {
-            "this zoo.cfg is written from the variables; write further settings into ZOO_CFG_EXTRA".to_owned()
+            "this zoo.cfg is generated from environment variables; put additional settings in ZOO_CFG_EXTRA"
+                .to_owned()
         }
         Err(RunError::DataDirectory { source, .. })
             if source.kind() == std::io::ErrorKind::PermissionDenied =>
@@ -68,7 +69,7 @@ async fn serve(options: &ContainerOptions) -> Result<(), RunError> {
         Some("true") => return paused::wait(&setup.settings, stop).await,
         Some(other) => {
             let error = format!("{other:?} is neither true nor false");
-            return Err(image::refusal("QUORATE_PAUSED", error, "write one of them").into());
+            return Err(image::refusal("QUORATE_PAUSED", error, "set it to true or false").into());
         }
     }
     let directories = setup.plan.directories.clone();
@@ -89,7 +90,11 @@ async fn serve(options: &ContainerOptions) -> Result<(), RunError> {
         return Ok(());
     }
     let old = data_dir::move_away_removed(&directories)?;
-    tracing::warn!("its data was moved to {}, and it starts again as a guest", old.display());
+    tracing::warn!(
+        "this server was removed from the ensemble, so its data was moved to {}; it is restarting as a guest, which serves clients \
+         without being a member",
+        old.display()
+    );
     let program = std::env::current_exe().ok().or_else(|| std::env::args_os().next().map(PathBuf::from));
     let source = Command::new(program.unwrap_or_default()).args(std::env::args_os().skip(1)).exec();
     Err(RunError::System { what: "new process", source })
@@ -119,7 +124,7 @@ fn prepare() -> Result<PathBuf, RunError> {
         || variable("ZOO_CFG_EXTRA").is_some_and(|extra| extra.contains("clientPort="));
     if is_written && settings.clients.secure.is_some() && !is_chosen {
         tracing::warn!(
-            "the port 2181 is open without TLS too; to close it, add clientPort=0 to ZOO_CFG_EXTRA"
+            "port 2181 also accepts clients without TLS; to close it, add clientPort=0 to ZOO_CFG_EXTRA"
         );
     }
     let my_id = settings.data_dir.join("myid");

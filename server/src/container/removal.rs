@@ -35,7 +35,7 @@ pub(super) async fn remove(
         result = change_members(&mut guest, &change) => result?,
         _ = stop => return Err(interrupted()),
     }
-    tracing::info!("the servers {ids:?} are no members any more");
+    tracing::info!("the servers {ids:?} are no longer members");
     guest.stop().await
 }
 

@@ -14,7 +14,8 @@ pub(crate) fn write_had_data(data_dir: &Path) {
         && let Err(error) = std::fs::write(&file, text)
     {
         tracing::warn!(
-            "{} could not be written: {error}; if the data is ever lost, set db.autocreate=false before the next start",
+            "the marker file {} could not be written: {error}. Without it the server cannot detect that its data was lost, so if \
+             that happens, set db.autocreate=false before you restart it",
             file.display()
         );
     }

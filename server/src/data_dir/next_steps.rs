@@ -9,9 +9,10 @@ pub(crate) enum DataSource {
     ZooKeeper,
 }
 
-const OTHER_SERVERS: &str = "The new ensemble serves once a majority of its voters runs. Stop the other servers. Run `quorate move-away` \
-                             on those that have older data of quorate. Set db.autocreate=false on those that never had data, or they may \
-                             found an empty ensemble. The other servers get the data from this one.\n";
+const OTHER_SERVERS: &str = "The new ensemble starts serving once a majority of its voters is running. Stop the other servers. \
+                             Run `quorate move-away` on those that have older quorate data. Set db.autocreate=false on those that \
+                             never had data, or they may bootstrap an empty ensemble. The other servers will \
+                             receive the data from this one.\n";
 
 impl DataSource {
     /// Returns the advice for an ensemble with this many voters.
@@ -23,8 +24,8 @@ impl DataSource {
                  an old lock. Then start {servers}.\n"
             ),
             Self::ZooKeeper => format!(
-                "{others}ZooKeeper's data stays, as the way back. Once ZooKeeper has stopped, start {servers} without delay, so that \
-                 the clients keep their sessions.\n"
+                "{others}ZooKeeper's data is left in place, so that you can roll back. Once ZooKeeper has stopped, start {servers} \
+                 without delay, so that the clients keep their sessions.\n"
             ),
         }
     }

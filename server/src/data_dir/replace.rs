@@ -86,7 +86,7 @@ pub(crate) fn move_data_away(current: &Directories) -> Result<String, RunError> 
     finish_interrupted(current)?;
     let _pid = hold(current)?;
     if !each(current).any(|dir| has_data(&dir)) {
-        return Ok("This server has no data of quorate. Nothing was changed.\n".to_owned());
+        return Ok("This server has no quorate data. Nothing was changed.\n".to_owned());
     }
     let old = unused_name(current);
     move_to(current, &old)?;

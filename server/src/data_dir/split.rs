@@ -35,7 +35,9 @@ impl FileSystem for SplitFileSystem {
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
         if is_snapshot(from) != is_snapshot(to) {
-            return Err(io::Error::other(format!("{from} and {to} belong to different directories")));
+            return Err(io::Error::other(format!(
+                "cannot rename {from} to {to}, because they belong in different directories"
+            )));
         }
         self.directory_of(from).rename(from, to)
     }

@@ -79,7 +79,7 @@ pub(crate) async fn connect(builder: ClientBuilder, servers: &str) -> Result<Cli
     );
     match timeout(CONNECT_TIMEOUT, builder).await.map_err(|_| late)? {
         Err(error @ ConnectError::NotQuorate { .. }) => {
-            Err(format!("{error}. For a secret, use --secret-file").into())
+            Err(format!("{error}. If the servers require a secret, use --secret-file").into())
         }
         connected => Ok(connected?),
     }

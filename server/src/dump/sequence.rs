@@ -29,7 +29,8 @@ pub(super) struct Counters(BTreeMap<String, (u64, bool)>);
 impl Counters {
     pub(super) fn note(&mut self, line: &Line) -> Result<(), String> {
         if let Some(next) = line.sequence {
-            i32::try_from(next).map_err(|_| format!("the sequence is above the limit of {}", i32::MAX))?;
+            i32::try_from(next)
+                .map_err(|_| format!("the sequence counter is above the limit of {}", i32::MAX))?;
             self.0.insert(line.path.trim_end_matches('/').to_owned(), (next, false));
         }
         if let Some((parent, name)) = line.path.rsplit_once('/')
@@ -44,7 +45,7 @@ impl Counters {
         for (path, (next, _)) in self.0.iter().filter(|(_, (_, is_needed))| *is_needed) {
             let path = if path.is_empty() { "/" } else { path };
             let advanced = advance(client, path, *next).await;
-            advanced.map_err(|error| format!("the sequence of {path} cannot be set: {error}"))?;
+            advanced.map_err(|error| format!("the sequence counter of {path} cannot be set: {error}"))?;
         }
         Ok(())
     }

@@ -65,7 +65,7 @@ async fn write(options: &DumpOptions) -> Result<String, Box<dyn Error>> {
     };
     let Dumped { written, hidden, redacted } = dump.run(&top).await?;
     if has_machines(&client).await {
-        errln!("the states of the machines are not in a dump; use `quorate backup` for them");
+        errln!("a dump does not include the replicated state machines; use `quorate backup` to save them");
     }
     drop(client.close().await);
     if hidden > 0 {

@@ -42,13 +42,13 @@ pub enum MirrorError {
     Incomplete,
     /// The copy does not match ZooKeeper's own digest.
     #[error(
-        "the data differs from the digest that ZooKeeper computed, so its servers have diverged. Compare them, and \
-         run quorate import for the one that is right"
+        "the data differs from the digest that ZooKeeper computed, so its servers have diverged. Compare them, and run quorate \
+         import for the one that has the correct data"
     )]
     Differs,
     /// ZooKeeper requires its clients to log in, or has refused the log-in.
     #[error(
-        "{0} requires a log-in by SASL, or has refused it; name a file with a valid one with --client-configuration"
+        "{0} requires a log-in by SASL, or rejected the credentials; pass a file with valid credentials to --client-configuration"
     )]
     LoginRequired(String),
     /// No leader has answered at its port for other servers.

@@ -57,7 +57,7 @@ pub enum RunError {
         source: io::Error,
     },
     /// Another process uses this data directory. The server did not start.
-    #[error("process {pid} already uses {dir}; stop it first, or give this server a dataDir of its own")]
+    #[error("process {pid} already uses {dir}; stop it first, or give this server a separate dataDir")]
     Running {
         /// The id of the process, or a description if it is not known.
         pid: String,
@@ -66,9 +66,10 @@ pub enum RunError {
     },
     /// A standalone server found no data, and is not allowed to start empty. Nothing was changed.
     #[error(
-        "there is no data in {dir}, but this server had data before, or db.autocreate is false: check whether its disk is mounted. If \
-         dataDir has the data of ZooKeeper (version-2), run quorate import. To start with an empty database, create a file named \
-         initialize in dataDir, which applies to one start, or write db.autocreate=true for one start. Nothing was changed"
+        "there is no data in {dir}, and the server will not start empty, because it had data before or db.autocreate is false: check \
+         whether its disk is mounted. If dataDir contains ZooKeeper's data (version-2), run quorate import. To start with an empty \
+         database, create a file named initialize in dataDir, which applies to the next startup only, or set db.autocreate=true for \
+         one startup. Nothing was changed"
     )]
     DataMissing {
         /// The directory.
@@ -79,7 +80,7 @@ pub enum RunError {
     Storage(#[from] StorageError),
     /// The server already has data, which the command refuses to overwrite. Nothing was changed.
     #[error(
-        "{dir} contains the data of a server; move it away with `quorate move-away`, then run the command again. Nothing was changed"
+        "{dir} contains the data of a server; move it aside with `quorate move-away`, then run the command again. Nothing was changed"
     )]
     DataExists {
         /// The directory.
@@ -87,8 +88,9 @@ pub enum RunError {
     },
     /// An earlier command that replaces the server's data did not finish its renames. Nothing was changed.
     #[error(
-        "an earlier command was interrupted while it replaced this server's data; nothing was changed now. Its complete result is in \
-         {new}. To finish, remove `.new` from the name; if a directory has that name already, move it away first"
+        "an earlier command was interrupted while it was replacing this server's data, so this command changed nothing. The complete \
+         new data is in {new}. To finish the replacement, rename it without the `.new` suffix; if a directory with that name already \
+         exists, move that directory aside first"
     )]
     Interrupted {
         /// The directories that were not renamed yet.
@@ -140,11 +142,11 @@ pub enum RunError {
         source: io::Error,
     },
     /// The transport to the other servers cannot be opened. The server did not start.
-    #[error("the quorum port: {0}{advice}", advice = certificate_advice(.0))]
+    #[error("cannot open the quorum port: {0}{advice}", advice = certificate_advice(.0))]
     Transport(#[from] TransportError),
     /// The TLS client port cannot be opened. The server did not start.
     #[error(
-        "a port with TLS: {0}; correct the files named by ssl.keyStore.location and ssl.trustStore.location"
+        "cannot set up TLS for a port: {0}; correct the files named by ssl.keyStore.location and ssl.trustStore.location"
     )]
     ClientTls(#[from] TlsError),
     /// The operating system did not provide something that every server needs: entropy, a clock, a thread or a socket.
@@ -188,7 +190,8 @@ fn certificate_advice(error: &TransportError) -> &'static str {
 const fn recovery_advice(error: &BackupError) -> &'static str {
     match error {
         BackupError::OmittedVoters(_) => {
-            ". Restore their `server.` lines. Only if they can never run again, give their ids after --lost, such as --lost 2,3"
+            ". Restore their `server.` lines. Only if those servers are permanently lost, list their ids after --lost, such as \
+             --lost 2,3"
         }
         _ => "",
     }
@@ -199,7 +202,7 @@ const fn node_advice(error: &NodeError) -> &'static str {
     match error {
         NodeError::Storage(error) => advice(error),
         NodeError::Peer(PeerError::NotAlone(_)) => {
-            ": the `server.` lines in zoo.cfg, or in its dynamicConfigFile. If most servers can never run again, see \
+            ": the `server.` lines in zoo.cfg, or in its dynamicConfigFile. If a majority of the servers is permanently lost, see \
              `quorate recover --help`"
         }
         _ => "",

@@ -104,7 +104,9 @@ impl Certificates {
     /// handled from this call on, even without certificates, because it would end the process.
     pub(super) fn keep_current(mut self, node: Node) -> impl Future<Output = ()> {
         let mut hangup = signal(SignalKind::hangup())
-            .inspect_err(|error| tracing::error!("cannot handle SIGHUP: {error}"))
+            .inspect_err(|error| tracing::error!(
+                "cannot install the SIGHUP handler, so that signal may terminate the process instead of reloading the certificates: \
+                 {error}"))
             .ok();
         async move {
             let mut is_forced = false;
@@ -119,7 +121,7 @@ impl Certificates {
                 self = checked;
                 is_forced = timeout(CHECK_INTERVAL, next(hangup.as_mut())).await.is_ok();
                 if is_forced && self.ports.is_empty() && self.keytab.is_none() {
-                    tracing::info!("SIGHUP has no effect: there are no certificates");
+                    tracing::info!("SIGHUP has no effect: there are no certificates to reload");
                 }
             }
         }

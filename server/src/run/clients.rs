@@ -125,7 +125,9 @@ impl PortRules {
                 new.port != configured && listed.as_ref().is_none_or(|old| old.port != new.port)
             };
             let Some(ClientAddress { host, port }) = last.clone().filter(is_other) else { continue };
-            let bound = bind_port("the client port in the members", Some(&Listen { host, port })).await;
+            let bound =
+                bind_port("the client port in this server's `server.` line", Some(&Listen { host, port }))
+                    .await;
             match bound.and_then(|port| port.map(|port| self.start(&node, port, false)).transpose()) {
                 Ok(started) => _open = started.map(|(service, driver)| (service, tokio::spawn(driver))),
                 Err(failure) => tracing::error!("{failure}"),

@@ -25,7 +25,7 @@ pub(super) async fn keep(node: Node, file: PathBuf) {
         let text = sealed(&format!("{members}\n"));
         if is_due && let Err(error) = replace(&file, &text) {
             tracing::warn!(
-                "the members were not written to the dynamicConfigFile {}: {error}",
+                "the new membership could not be written to the dynamicConfigFile {}, so that file is out of date: {error}",
                 file.display()
             );
         }

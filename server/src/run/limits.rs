@@ -15,9 +15,11 @@ pub(super) fn raise() {
     let raise_to = |current| setrlimit(Resource::Nofile, Rlimit { current, maximum });
     // macOS reports no maximum, but refuses more than its `OPEN_MAX`.
     match raise_to(maximum).or_else(|_| raise_to(current.map(|current| current.max(10_240)))) {
-        Ok(()) => tracing::debug!(?current, ?maximum, "raised the limit of open files"),
+        Ok(()) => tracing::debug!(?current, ?maximum, "raised the open file limit"),
         Err(error) => {
-            tracing::warn!("cannot raise the limit of open files and sockets above {current:?}: {error}")
+            tracing::warn!(
+                "cannot raise the open file limit above {current:?}, which also limits the number of client connections: {error}"
+            )
         }
     }
 }

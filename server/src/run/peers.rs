@@ -93,11 +93,12 @@ async fn own_address(HostPort { host, port }: &HostPort) -> SocketAddr {
     let mut attempts = 0;
     loop {
         let found = tokio::net::lookup_host((host.as_str(), *port)).await;
-        let elsewhere = || io::Error::other("its addresses are not those of this machine");
+        let elsewhere = || io::Error::other("it resolves only to addresses that this machine does not have");
         match found.and_then(|mut found| found.find(|address| is_own(address.ip())).ok_or_else(elsewhere)) {
             Ok(address) => return address,
             Err(error) if attempts % LOOKUPS_PER_WARNING == 0 => tracing::warn!(
-                "waiting until this server's name {host:?} resolves: {error}; check its `server.` line, or write quorumListenOnAllIPs=true"
+                "waiting until this server's name {host:?} resolves to a local address: {error}; check its `server.` line, or write \
+                 quorumListenOnAllIPs=true"
             ),
             Err(_) => {}
         }

@@ -178,7 +178,7 @@ impl RunningServer {
             Ok(StopReason::Requested) => {}
             Ok(reason) => return Err(reason.into()),
             Err(_) => tracing::warn!(
-                "the disk is too slow: stopping without waiting for it; no acknowledged write is lost"
+                "timed out waiting for the disk during shutdown; stopping anyway, and no acknowledged write is lost"
             ),
         }
         if self.audits {
@@ -218,7 +218,8 @@ async fn listen<'a>(
         Ok(listener) => Some((listener, at)),
         Err(error) => {
             tracing::error!(
-                "{what} could not listen at {at}: {error}; the server runs without it; to use it, change {key}"
+                "{what} could not listen at {at}: {error}; the server is running without it. To enable it, change {key} and restart \
+                 the server"
             );
             None
         }

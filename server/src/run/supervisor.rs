@@ -39,7 +39,7 @@ async fn report(node: Node, patience: Duration) {
         last = Some((status.serving, status.role));
         let text = match status.role {
             role if status.serving => format!("serves as {role}"),
-            Role::Following | Role::Observing => "catches up with the leader".to_owned(),
+            Role::Following | Role::Observing => "catching up with the leader".to_owned(),
             Role::Looking | Role::Leading => "has no quorum".to_owned(),
         };
         notify(&[NotifyState::Ready, NotifyState::Status(&text)]);

@@ -52,7 +52,7 @@ pub(crate) enum Embedded {
 
 /// A server has answered plain bytes with an alert.
 #[derive(Debug, thiserror::Error)]
-#[error("it needs a secret or TLS; use --secret-file, or -client-configuration")]
+#[error("the server requires a secret or TLS; use --secret-file, or -client-configuration")]
 pub(super) struct NeedsTls;
 
 /// Hides the secret.
