@@ -4,8 +4,8 @@
     tests/interop/differential.py A:PORT B:PORT [--operations 10000] [--seed 1]
 
 A is the model, a standalone Apache ZooKeeper with `extendedTypesEnabled=true`. B is the server under test, a standalone
-`quorate server`. `tests/interop/differential.sh` starts both. `docs/reference/differences.md` explains the allowed differences; the
-function `allowed` uses the same names.
+`quorate server`. `tests/interop/differential.sh` starts both. The function `allowed` lists the accepted differences.
+`docs/reference/differences.md` explains those that a user can notice, and comments here explain the rest.
 
 Some numbers differ between servers, so only their meaning is compared. Each zxid of an executed write, and each session, of one
 server must always match the same one of the other, and zxids must have the same order. Times show only whether a node was changed
@@ -190,6 +190,9 @@ class Comparison:
         """Compares two answers or parts of answers."""
         if isinstance(a, Reply) and isinstance(b, Reply):
             executed = a.error == 0 == b.error and request[0] in WRITES and not failed(a.body) and not failed(b.body)
+            # A malformed write, or one with invalid flags, consumes a zxid in ZooKeeper but not in quorate, so only the zxids of
+            # executed writes are paired. The response to an unknown operation, which the script never sends, carries the zxid -1
+            # in ZooKeeper and the server's current zxid in quorate.
             wrong = (self.zxids.agree if executed else self.zxids.between)(a.zxid, b.zxid)
             if wrong:
                 self.differ(request, wrong)
@@ -328,7 +331,7 @@ def is_config_refused_first(request, a, b):
 
 
 def allowed(request, a, b):
-    """Returns the name of an allowed difference, which `docs/reference/differences.md` explains, or None."""
+    """Returns the name of an allowed difference, or None."""
     kind, path = request[0], request[1] if len(request) > 1 else None
     if kind == "exists" and (a, b) == (0, -102):
         return "exists-needs-read"
@@ -342,6 +345,7 @@ def allowed(request, a, b):
         return "null-path"
     if kind in ("check_watches", "remove_watches") and (a, b) in [(0, -121), (-5, -121)]:
         return "check-watches"
+    # Inside a multi, ZooKeeper 3.8.0 responds to `create2` as it does to `create`. Later versions, and quorate, include the Stat.
     if kind == "multi" and ((a, b) == (1, 15) or isinstance(a, tuple) and isinstance(b, tuple) and a == b[:1]):
         return "create2-in-multi"
     if path == "" and (a, b) == (0, -101):

@@ -171,6 +171,7 @@ OPERATIONS = {
     "ephemerals": (103, _path, lambda r: (_sorted(r.strings()),)),
     "descendants": (104, _path, lambda r: (r.int(),)),
     "add_watch": (106, _path_version, lambda r: (r.int(),)),
+    # Sorted, because ZooKeeper returns the identities in any order. Quorate returns the address, then the others in order of authentication.
     "who_am_i": (107, lambda: b"", lambda r: (tuple(sorted((r.string(), r.string()) for _ in range(r.int()))),)),
     "close": (-11, lambda: b"", _nothing),
 }
