@@ -81,7 +81,7 @@ impl NetworkDialler {
         let task = self.settings.runtime.spawn(async move {
             match timeout(limit, network.resolve(&wanted)).await {
                 Ok(found) => found.map_err(|error| error.to_string()),
-                Err(_) => Err("the name service did not answer".to_owned()),
+                Err(_) => Err("the DNS lookup timed out".to_owned()),
             }
         });
         self.lookups.insert(name, AbortOnDropHandle::new(task));
