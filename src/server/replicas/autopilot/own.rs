@@ -14,28 +14,30 @@ pub(super) struct Own {
     /// The sequence number of the last report.
     sequence: u64,
     address: String,
-    /// The durable record. It has the address of the last run until this one has saved it.
+    /// The record that it started with, or has persisted since.
     record: Record,
+    /// Whether its data directory was last used at a different address.
+    has_moved: bool,
     /// The addresses of the members or of the bootstrapping replicas, as far as this replica knows them.
     remembered: BTreeSet<String>,
     /// Whether the others may act on its report. That is not so before the first round, or while the record is being replaced.
     is_checked: bool,
     /// Whether nothing keeps it from bootstrapping an ensemble.
     may_bootstrap: bool,
-    request: Request,
+    pending: Pending,
     /// The rank that it would announce if it met a copy of itself now.
     rank: Rank,
     /// The rank that it announced when it met a copy, for as long as it remembers one.
     announced_rank: Option<Rank>,
 }
 
-/// What a replica without a server id asks of the others.
+/// What a replica without a server id has started, and needs the others for.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Request {
+pub(super) enum Pending {
     None,
-    /// Stop counting its promise.
+    /// It is withdrawing its promise, which the others must stop counting.
     Withdraw,
-    /// Assign it a server id in this ensemble.
+    /// It is waiting for the leader of this ensemble to assign it a server id.
     Join(ClusterId),
 }
 
@@ -46,22 +48,23 @@ impl Own {
             sequence: 1,
             address: settings.address.clone(),
             remembered: record.addresses().chain([settings.address.clone()]).collect(),
+            has_moved: record.replica.address != settings.address,
             record,
             is_checked: false,
             may_bootstrap: settings.may_found && settings.old_leases.is_none(),
-            request: Request::None,
+            pending: Pending::None,
             rank: Rank::default(),
             announced_rank: None,
         }
     }
 
     /// Records the outcome of a round before the server has started. Returns whether that is news to the others.
-    pub(super) fn end_round(&mut self, may_bootstrap: bool, request: Request) -> bool {
-        debug_assert!(request != Request::Withdraw || matches!(self.record.state, State::Promised(_)));
-        let is_news = !self.is_checked || self.may_bootstrap != may_bootstrap || self.request != request;
+    pub(super) fn end_round(&mut self, may_bootstrap: bool, pending: Pending) -> bool {
+        debug_assert!(pending != Pending::Withdraw || matches!(self.record.state, State::Promised(_)));
+        let is_news = !self.is_checked || self.may_bootstrap != may_bootstrap || self.pending != pending;
         self.is_checked = true;
         self.may_bootstrap = may_bootstrap;
-        self.request = request;
+        self.pending = pending;
         is_news
     }
 
@@ -84,7 +87,7 @@ impl Own {
         self.remembered = record.addresses().collect();
         self.record = record;
         self.is_checked = true;
-        self.request = Request::None;
+        self.pending = Pending::None;
     }
 
     pub(super) fn handle_start(&mut self) {
@@ -132,7 +135,7 @@ impl Own {
             may_found: self.may_bootstrap,
             is_checked: self.is_checked,
             standing: self.record.standing(),
-            is_withdrawing: self.request == Request::Withdraw,
+            is_withdrawing: self.pending == Pending::Withdraw,
             joins: self.joins(),
             rank: self.announced_rank,
             ..Report::default()
@@ -169,9 +172,8 @@ impl Own {
         &self.remembered
     }
 
-    /// Returns whether its data directory was last used at a different address.
-    pub(super) fn has_moved(&self) -> bool {
-        self.record.replica.address != self.address
+    pub(super) const fn has_moved(&self) -> bool {
+        self.has_moved
     }
 
     pub(super) const fn has_started(&self) -> bool {
@@ -188,6 +190,6 @@ impl Own {
     }
 
     const fn joins(&self) -> Option<ClusterId> {
-        if let Request::Join(cluster) = self.request { Some(cluster) } else { None }
+        if let Pending::Join(cluster) = self.pending { Some(cluster) } else { None }
     }
 }
