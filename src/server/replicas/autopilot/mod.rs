@@ -59,8 +59,8 @@
 //! | In a stable ensemble, the oldest members of each zone are the voters. | the same | the same |
 //! | The number of voters follows the settings, once all connected members agree. | [`Rules::follow`] | `leader`, `rules.rs` |
 //! | The leader requests one change at a time, and cancels one that is stuck. | `next_change` in `leader` | `leader` |
-//! | The leader releases a stopping replica once no membership change involves it. | [`release::released`] | `leader` |
-//! | A stopping replica exits when released, and waits longer only to save the quorum. | `Shutdown::verdict` | `exits` |
+//! | The leader releases a stopping replica unless a current or expected membership change involves it. | [`release::released`] | `leader` |
+//! | A stopping replica waits a few seconds for its release, and longer only if a promotion could save the quorum. | `Shutdown::verdict` | `exits` |
 //!
 //! The last two must predict whether an observer can be promoted. [`promotion`] compares the evidence that each accepts.
 //!
@@ -91,7 +91,7 @@
 //! | | `MAX_GAP` | 1 s | A pause of the leader's process is not an absence of the others. |
 //! | `leader` | `LASTING` | 30 s | Rollouts briefly cause the conditions that are reported as health problems. |
 //! | `shutdown` | `STOP_LIMIT` | 4.5 s | Orchestrators kill a process ten seconds after the signal, or later. It counts from the end of draining. |
-//! | | `stop_timeout` | a setting | No stop waits longer, even to save the quorum. It counts from the signal. |
+//! | | `stop_timeout` | a setting | Nothing but its own draining delays a stop beyond this. It counts from the signal. |
 //! | | `RETURN_WINDOW` | 2.5 s | If the whole service stops, the original voters must vote again, because they restart first. |
 //! | | `SEARCH_LIMIT` | 1 s | Without a leader, the others need time to answer before their silence means anything. |
 //! | | `ELECTION_TIME` | 3 s | After that, voters that answered earlier may be gone, and there may be no quorum to save. |

@@ -1,16 +1,17 @@
 //! Is there an observer that the leader could promote in place of a stopping voter?
 //!
 //! The [plan](super::plan) promotes only a member that is synced. The functions here look ahead, to decide whether a voter should
-//! wait for such a promotion. They agree on what makes a candidate ([`is_candidate`]): it has no vote, and has not announced
-//! its own exit. They differ in the evidence that they accept, because a wrong answer has a different price in each place.
+//! wait for such a promotion. The first four share one definition, [`is_candidate`]: a candidate has no vote, and its intent is
+//! [`Eligible`]. They differ in the evidence that they accept, because a wrong answer has a different price in each place.
 //!
 //! | function | who asks | evidence of a candidate | a wrong "yes" costs | a wrong "no" costs |
 //! |---|---|---|---|---|
-//! | [`advertised`] | the leader, as evidence for `is_known` | a member with any report, or with a link | | |
-//! | [`is_expected`] | the leader, before it lets a voter exit with its vote | a link, now or just lost; a recent report; a newcomer | a stop of up to 4.5 s | one voter is down although an observer runs |
-//! | [`is_known`] | a voter that the quorum needs | any remembered report; a leader's list | a stop of up to `stop_timeout` | the quorum |
-//! | [`is_answering`] | a stopping member without a leader | a report since the leader was lost | a stop of up to 4.5 s | nothing, unless an election succeeds |
-//! | [`is_possible`] | a stopping member, before it exits without asking the leader | any non-voter, even one that stops | one call to the leader | a promotion of a replica that has exited |
+//! | [`advertised`] | the leader, as evidence for `is_known` | a member with any report, or with a link | as for `is_known` | as for `is_known` |
+//! | [`is_expected`] | the leader, before it lets a voter exit with its vote | a link, now or just lost; a recent report; a newcomer | a stop of 4.5 s | a voter is down although an observer is running |
+//! | [`is_known`] | a voter that the quorum needs | any report of a member; a fresh report of a non-member; a leader's list | a stop that lasts until `stop_timeout` | the quorum |
+//! | [`is_answering`] | a stopping member without a leader | a report since the leader was lost | a stop of 4.5 s | nothing, unless an election succeeds |
+//!
+//! [`is_possible`] answers a coarser question, whatever the intents: whether a stopping member has to ask the leader at all.
 
 use std::collections::BTreeSet;
 
@@ -79,6 +80,7 @@ pub(super) fn is_known(roster: Roster<'_>, advertised: &BTreeSet<ServerId>, anno
     let listed = listed.filter(|server| !has_declined(*server));
 
     // An old report of a non-member proves nothing: the replica may have left since, and announced that only to an earlier leader.
+    // One that has announced a failure has no such later announcement to make.
     let may_exist = |row: &Row<'_>| {
         roster.is_member(row.server)
             || roster.was_heard(row, Heard::Since(announced_at))

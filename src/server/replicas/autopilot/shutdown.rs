@@ -20,8 +20,8 @@ use crate::types::{ServerId, Time, Zxid};
 /// orchestrators wait ten seconds or longer.
 const STOP_LIMIT: Duration = Duration::from_millis(4_500);
 
-/// How long demoted voters keep running after at least half of the voters were replaced. If their replacements stop too in this time,
-/// the whole service is stopping, and the leader promotes the original voters again.
+/// How long after its announcement a demoted voter keeps running, if at least half of the voters were replaced. If their replacements
+/// stop too in this time, the whole service is stopping, and the leader promotes the original voters again.
 const RETURN_WINDOW: Duration = Duration::from_millis(2_500);
 
 /// How long a member without a leader calls the others before it concludes anything from their silence.
@@ -58,14 +58,14 @@ enum Phase {
     Done,
 }
 
-/// Whether the quorum needs this replica.
+/// Whether the quorum needs this replica, assuming that all others that have announced their exit carry it out.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Need {
-    /// Its exit destroys no quorum.
+    /// The voters that stay are a quorum, or there is no quorum to lose.
     None,
-    /// Its exit destroys the quorum, unless the leader promotes an observer first.
+    /// The voters that stay are too few, but a promotion could save the quorum. That is worth the longest wait.
     Replaceable,
-    /// Its exit destroys the quorum, and no observer can prevent that.
+    /// The voters that stay are too few, and no observer can change that. Waiting only postpones the loss of the quorum.
     Irreplaceable,
 }
 
@@ -94,6 +94,8 @@ pub(super) enum WaitFor {
     OtherDrains,
     /// The leader to release this replica.
     Release,
+    /// The end of the [`RETURN_WINDOW`], after the leader has released this replica.
+    ReturnWindow,
 }
 
 impl Shutdown {
@@ -194,13 +196,21 @@ impl Shutdown {
         if self.intent == Intent::Leave {
             return if is_late { Verdict::LastMember } else { Verdict::Wait(WaitFor::Removal) };
         }
-        match self.need {
-            Need::Replaceable if is_late => Verdict::GiveUp,
-            Need::Replaceable => self.wait_for_leader(roster, WaitFor::Promotion),
-            _ if is_late => Verdict::Exit,
-            Need::Irreplaceable if hears_draining_replica(roster) => Verdict::Wait(WaitFor::OtherDrains),
-            _ if self.is_released(roster) || self.is_release_pointless(roster) => Verdict::Exit,
-            _ => self.wait_for_leader(roster, WaitFor::Release),
+        if self.need == Need::Replaceable {
+            return if is_late { Verdict::GiveUp } else { self.wait_for_leader(roster, WaitFor::Promotion) };
+        }
+        if is_late {
+            Verdict::Exit
+        } else if self.need == Need::Irreplaceable && hears_draining_replica(roster) {
+            Verdict::Wait(WaitFor::OtherDrains)
+        } else if self.is_release_pointless(roster) {
+            Verdict::Exit
+        } else if !self.is_released(roster) {
+            self.wait_for_leader(roster, WaitFor::Release)
+        } else if self.awaits_return(roster) {
+            Verdict::Wait(WaitFor::ReturnWindow)
+        } else {
+            Verdict::Exit
         }
     }
 
@@ -233,15 +243,17 @@ impl Shutdown {
     /// Returns whether the leader has finished its part. A leader of 0.1.2 reports nothing, so there it is enough to have no vote.
     fn is_released(&self, roster: Roster<'_>) -> bool {
         let (own, Some(leader)) = (roster.own(), self.leader(roster)) else { return false };
-        let is_listed = leader.leading.is_some_and(|report| report.released.contains(&own.run));
-        let awaits_return = leader
-            .list
-            .is_some_and(|(version, members)| version > Zxid::ZERO && self.awaits_return(roster, members));
-        (is_listed && !awaits_return) || (leader.is_older && !roster.is_voter(own.server))
+        if leader.is_older {
+            !roster.is_voter(own.server)
+        } else {
+            leader.leading.is_some_and(|report| report.released.contains(&own.run))
+        }
     }
 
     /// Returns whether this replica was a voter, and the leader may still undo the replacement of the voters: see [`RETURN_WINDOW`].
-    fn awaits_return(&self, roster: Roster<'_>, members: &List) -> bool {
+    fn awaits_return(&self, roster: Roster<'_>) -> bool {
+        let list = self.leader(roster).filter(|leader| !leader.is_older).and_then(|leader| leader.list);
+        let Some((_, members)) = list.filter(|(version, _)| *version > Zxid::ZERO) else { return false };
         let demoted = self.voters.iter().filter(|server| !votes(members, **server)).count();
         self.voters.contains(&roster.own().server)
             && 2 * demoted >= self.voters.len()

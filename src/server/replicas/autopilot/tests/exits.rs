@@ -3,7 +3,7 @@
 use super::super::intent::Intent::{Fail, Stay, Stop};
 use super::super::intent::{Announcement, Departure, Intent};
 use super::super::shutdown::Verdict::{Exit, GiveUp, LastMember, RequestRemoval, Wait};
-use super::super::shutdown::WaitFor::{OtherDrains, OwnDrain, Promotion, Release, Removal};
+use super::super::shutdown::WaitFor::{OtherDrains, OwnDrain, Promotion, Release, Removal, ReturnWindow};
 use super::super::shutdown::{Shutdown, Verdict};
 use super::super::{Report, View};
 use super::scene::{Scene, ids, list, report};
@@ -160,7 +160,7 @@ fn last_voters_keep_the_quorum_while_another_replica_drains() {
 fn demoted_voter_keeps_running_for_a_while_if_most_voters_were_replaced() {
     let mut voter = Stopping::drained(Scene::new(2, "VVVoo"), Departure::Stop);
     voter.release("VooVV");
-    assert_eq!([2_499, 1].map(|millis| voter.verdict_after(millis)), [Wait(Release), Exit]);
+    assert_eq!([2_499, 1].map(|millis| voter.verdict_after(millis)), [Wait(ReturnWindow), Exit]);
 }
 
 #[test]
