@@ -38,7 +38,8 @@ const MAX_SENDER_LEN: usize = 44 << 20;
 /// lose one.
 ///
 /// A receiver keeps up to 256 incomplete frames, of at most 128 MiB together and 44 MiB per sender. Above a limit, it drops the
-/// frames that have waited longest for their next fragment. A sender that floods it with incomplete frames evicts its own first.
+/// frames that have waited longest for their next fragment. A sender that floods it with incomplete frames evicts only its own,
+/// unless the other senders together hold more than 84 MiB.
 ///
 /// Short frames pass unchanged, but a server without this wrapper cannot read fragments. So you can add it to a running ensemble,
 /// one server after the other, only while no frame is too long.

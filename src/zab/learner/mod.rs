@@ -109,7 +109,7 @@ impl Learner {
         let link = self.link.as_mut().filter(|link| from == self.leader && link.id() == id);
         let Some(link) = link else {
             if from == self.leader && self.deadlines.awaits_successor(core) {
-                // The successor is alive. It answers an earlier Join, so its answer to the latest one may be just as late.
+                // The successor is alive. If this answers an earlier Join, the answer to the latest one may be just as late.
                 self.deadlines.wait_for_successor(core);
             }
             answer_unknown_link(core, from, &ZabMessage { link: id, sequence, body });
