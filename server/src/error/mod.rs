@@ -49,7 +49,7 @@ pub enum RunError {
     #[error("the configuration is invalid: {0}")]
     Config(#[from] ConfigError),
     /// The directory cannot be written. The server did not start.
-    #[error("{dir} cannot be used for data: {source}; {}", directory_advice(.source))]
+    #[error("{dir} cannot be used for data: {source}{}", directory_advice(.source))]
     DataDirectory {
         /// The directory.
         dir: PathBuf,
@@ -265,16 +265,18 @@ impl RunError {
     }
 }
 
-/// Returns the remedy for an error in a data directory.
+/// Returns the remedy for an error in a data directory, as a suffix of the message.
 fn directory_advice(error: &io::Error) -> &'static str {
     match error.kind() {
         io::ErrorKind::CrossesDevices | io::ErrorKind::ResourceBusy => {
-            "a mount point, or a directory in a container image, cannot be renamed; mount the volume at its parent directory, or \
+            "; a mount point, or a directory in a container image, cannot be renamed; mount the volume at its parent directory, or \
              move its files to a different directory yourself"
         }
-        io::ErrorKind::ReadOnlyFilesystem => "mount its volume writable",
-        io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => "free up space on its disk",
-        _ => "give the server's user permission to write there",
+        io::ErrorKind::ReadOnlyFilesystem => "; mount its volume writable",
+        io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => "; free up space on its disk",
+        // The operating system never reports this kind. Our own errors of this kind contain their remedy.
+        io::ErrorKind::Other => "",
+        _ => "; give the server's user permission to write there",
     }
 }
 
