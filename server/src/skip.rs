@@ -37,7 +37,7 @@ pub(crate) fn main(SkipOptions { directory, zxid }: &SkipOptions) -> ExitCode {
             ExitCode::SUCCESS
         }
         Err(error) => {
-            errln!("quorate: {}: the transaction will not be skipped: {error}", directory.display());
+            errln!("quorate: {}: failed to record the transaction to skip: {error}", directory.display());
             ExitCode::FAILURE
         }
     }

@@ -425,7 +425,7 @@ impl Driver {
                 // Harmless: the log has an earlier commit position, and the server learns the rest from the next leader.
                 tracing::warn!(
                     %error,
-                    "failed to write the commit position at shutdown; this is harmless, because the server learns it from the next leader"
+                    "failed to write the commit position at shutdown; no data is lost, because the server learns it from the next leader"
                 );
             }
             Ok(Completion::Done)

@@ -13,8 +13,8 @@ pub enum NodeError {
     Storage(#[from] StorageError),
     /// The snapshot in the storage cannot be restored. Nothing was changed.
     #[error(
-        "the snapshot at {zxid} cannot be restored: {cause}; remove that snapshot or, if the other servers have a quorum, move this \
-         server's data directory aside so that it resynchronises from them"
+        "the snapshot at {zxid} cannot be restored: {cause}; move that snapshot aside or, if the other servers have a quorum, move all \
+         of this server's data aside (for the `quorate` binary, with `quorate move-away`) so that it resynchronises from them"
     )]
     Restore {
         /// The zxid of the snapshot.

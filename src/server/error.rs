@@ -103,7 +103,7 @@ pub enum ReplicaError {
     /// This replica was unreachable for too long during the bootstrap, so the other replicas restarted the bootstrap without it. Its
     /// data directory contains no acknowledged writes. To join the others, restart it with an empty data directory.
     #[error(
-        "the other replicas restarted the bootstrap without this replica, because it was unreachable for too long; to join them, \
+        "the other replicas restarted the bootstrap without this replica, or joined a different ensemble; to join them, \
          restart it with an empty data directory"
     )]
     Abandoned,

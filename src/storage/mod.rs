@@ -151,7 +151,7 @@ pub trait Storage: Send + Sync {
 }
 
 /// What to do with damaged files. The storage does not know whether its server is the only one.
-const AFTER_DAMAGE: &str = "If the other servers have a quorum, move this server's data directory aside and restart the server, which \
+const AFTER_DAMAGE: &str = "If the other servers have a quorum, move this server's data aside and restart the server, which \
     then resynchronises from them. Otherwise keep the files, and salvage the intact data with `quorate recover` or, for an embedded \
     server, with `backup::rescue` or `backup::Survivor`. Do not replace a file with an older copy, because that loses writes";
 
@@ -224,7 +224,8 @@ pub enum StorageError {
     /// An intact file of an earlier release has content that cannot be converted. Nothing was changed.
     #[error(
         "{file} was written by an older release, and cannot be converted: {what}. Nothing was changed. Go back to the older release or, \
-         if the other servers have already converted their data, move this server's data directory aside"
+         if the other servers have already converted their data, move this server's data aside (for the `quorate` binary, with \
+         `quorate move-away`)"
     )]
     Unconvertible {
         /// The file.

@@ -146,7 +146,7 @@ pub enum StepDownReason {
     #[error("the leader was silent for too long")]
     LeaderSilent,
     /// The leader's process no longer runs.
-    #[error("the leader's process has exited")]
+    #[error("the leader has stopped, or its process has exited")]
     LeaderProcessEnded,
     /// The leader no longer leads, or has given up its bid.
     #[error("the leader is no longer leading")]

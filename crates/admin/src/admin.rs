@@ -162,8 +162,7 @@ impl AdminService {
                 Health::NotReady(
                     of_service
                         .unwrap_or(
-                            "this replica is not ready yet; after startup it waits until it is a voter or all voters are serving, \
-                             and until any state machines have been compared with a quorum's",
+                            "this replica is not ready yet; after startup it waits until it is a voter or all voters are serving",
                         )
                         .to_owned(),
                 )

@@ -142,7 +142,7 @@ pub enum RunError {
         source: io::Error,
     },
     /// The transport to the other servers cannot be opened. The server did not start.
-    #[error("cannot open the quorum port: {0}{advice}", advice = certificate_advice(.0))]
+    #[error("cannot set up the quorum port: {0}{advice}", advice = certificate_advice(.0))]
     Transport(#[from] TransportError),
     /// The TLS client port cannot be opened. The server did not start.
     #[error(

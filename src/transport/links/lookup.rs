@@ -28,7 +28,7 @@ impl Lookup {
         let (_, answer) = self.0.get_or_insert_with(|| {
             let answer = timeout(limit, new).map(|found| match found {
                 Ok(found) => found.map_err(|error| error.to_string()),
-                Err(_) => Err("the name service did not answer".to_owned()),
+                Err(_) => Err("the DNS lookup timed out".to_owned()),
             });
             (name.to_owned(), answer.boxed().shared())
         });

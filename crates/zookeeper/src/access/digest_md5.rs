@@ -25,7 +25,7 @@ pub(super) fn verify(
 ) -> Result<(String, Vec<u8>), String> {
     let fields = parse(token).ok_or("its response is not a valid DIGEST-MD5 response")?;
     let field = |name: &str| fields.get(name).map(String::as_str);
-    let needed = |name| field(name).ok_or_else(|| format!("its response is missing the field {name}"));
+    let needed = |name| field(name).ok_or_else(|| format!("its response has no {name} field"));
     let (user, response) = (needed("username")?, needed("response")?);
     if field("nonce") != Some(nonce) || field("nc") != Some(FIRST) {
         return Err(format!(

@@ -78,7 +78,7 @@ impl Login {
                 Ok(Step { token, user })
             }
             Stage::New => Err("it uses Kerberos, but this server has no keytab".to_owned()),
-            Stage::Ended => Err("it sent a token after the SASL exchange had completed".to_owned()),
+            Stage::Ended => Err("it sent a token after the SASL exchange had ended".to_owned()),
         }
     }
 }

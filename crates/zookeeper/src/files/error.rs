@@ -31,7 +31,7 @@ pub enum ReadError {
     Snappy(PathBuf),
     /// A file is damaged in a way that a crash of the server does not explain.
     #[error(
-        "{file} is damaged at byte {offset}: {what}. Use the directory of another server of the same ensemble"
+        "{file} is corrupt at byte {offset}: {what}. Use the directory of another server of the same ensemble"
     )]
     Damaged {
         /// The file.
