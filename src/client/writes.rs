@@ -293,7 +293,7 @@ impl DeleteTree {
     /// Sets the maximum number of nodes to delete; 100,000 by default. If there are more, the request fails with
     /// [`BadArguments`](crate::ErrorCode::BadArguments).
     ///
-    /// The servers have their own limit, about 100,000 nodes by default (fewer if they lie deep), and refuse larger requests with
+    /// The servers have their own limit, about 100,000 nodes by default (fewer if they are deeply nested), and reject larger requests with
     /// [`TooExpensive`](crate::ErrorCode::TooExpensive). In that case delete the subtrees first, one by one.
     pub fn limit(self, limit: u32) -> Self {
         Self { limit, ..self }

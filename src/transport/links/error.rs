@@ -192,8 +192,8 @@ pub enum ConnectionRefusal {
     Unknown,
     /// The certificate belongs to another server.
     #[error(
-        "the certificate belongs to another server; give each server the certificate for its own id or host name. A new host name is \
-         accepted only after `join`"
+        "the certificate belongs to another server; give each server the certificate for its own id or host name. If a server's host \
+         name has changed, the new name is accepted only after `join` (`quorate join`) or another membership change has stored it"
     )]
     WrongCertificate,
     /// The handshake could not be decoded.
