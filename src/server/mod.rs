@@ -70,7 +70,8 @@ const OVERTIME: Duration = Duration::from_secs(1);
 /// does not give the leader time to promote a replacement.
 ///
 /// The server normally runs on [a dedicated thread](ServerBuilder::own_thread), but its clients need a tokio runtime. If you use a
-/// different executor, start the server inside [`with_tokio`](crate::with_tokio).
+/// different executor, start the server inside [`with_tokio`](crate::with_tokio), or create clients with [`Client::new`] and run their
+/// drivers yourself.
 #[doc(alias("embedded", "replica"))]
 pub struct Server {
     node: Node,

@@ -23,7 +23,7 @@ impl<T: Send + Sync + 'static> ServiceHandle<T> {
     /// * **It tracks each request** from the arrival of its headers until your HTTP server has buffered the end of the response. The
     ///   [drain](Self::with_drain) waits for these requests, so it also covers uploads, and handlers that never use this handle. While
     ///   a tracked request is in flight, [`current`](Self::current) and [`client`](Self::client) keep succeeding for all requests, even
-    ///   in the second half of the drain's `limit`.
+    ///   in the second half of the drain's `limit`. Requests that arrive in that second half are not tracked.
     /// * **It adds `Connection: close` to HTTP/1 responses** while the service is shutting down or has no session. A client with a
     ///   connection pool then opens a new connection, which the load balancer sends to a different replica.
     ///

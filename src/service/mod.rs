@@ -141,8 +141,8 @@ impl<T> ServiceHandle<T> {
 
     /// Returns the value that `set_up` returned for the current session.
     ///
-    /// Call this in each request, and drop the result when you have responded, because a graceful shutdown waits until every result is
-    /// dropped.
+    /// Call this in each request, and drop the result when you have responded, because a graceful shutdown waits up to its
+    /// [`limit`](Self::with_drain) for every result to be dropped.
     ///
     /// # Errors
     ///
@@ -155,8 +155,8 @@ impl<T> ServiceHandle<T> {
 
     /// Returns the current session's client.
     ///
-    /// Call this in each request, and drop the client when you have responded, because a graceful shutdown waits until the client and
-    /// all of its clones are dropped.
+    /// Call this in each request, and drop the client when you have responded, because a graceful shutdown waits up to its
+    /// [`limit`](Self::with_drain) for the client and all of its clones to be dropped.
     ///
     /// # Errors
     ///
