@@ -164,7 +164,9 @@ pub enum RestoreError {
     #[error("the snapshot does not contain a valid tree: {0}")]
     Tree(&'static str),
     /// The restored state differs from the saved one.
-    #[error("the state loaded from the snapshot has the checksum {found:#x}, but {expected:#x} was saved with it")]
+    #[error(
+        "the state loaded from the snapshot has the checksum {found:#x}, but {expected:#x} was saved with it"
+    )]
     Digest {
         /// The digest in the snapshot.
         expected: u64,
