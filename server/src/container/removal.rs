@@ -26,8 +26,10 @@ pub(super) async fn remove(
 ) -> Result<(), RunError> {
     (setup.settings.admin.address, setup.settings.metrics, setup.settings.backups) = (None, None, None);
     (setup.plan.clients.plain, setup.plan.clients.secure, setup.plan.may_start_new) = (None, None, false);
-    let interrupted =
-        || RunError::System { what: "time to remove the servers", source: io::ErrorKind::Interrupted.into() };
+    let interrupted = || RunError::System {
+        what: "confirmation that the servers were removed",
+        source: io::Error::new(io::ErrorKind::Interrupted, "a signal interrupted the command; run it again"),
+    };
     let mut stop = pin!(stop);
     let mut guest = run::start(setup, &mut stop).await?.ok_or_else(interrupted)?;
     let change = MemberChange::remove(ids.iter().copied().map(ServerId::new));

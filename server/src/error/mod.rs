@@ -150,7 +150,7 @@ pub enum RunError {
     )]
     ClientTls(#[from] TlsError),
     /// The operating system did not provide something that every server needs: entropy, a clock, a thread or a socket.
-    #[error("could not get the {what} from the operating system: {source}")]
+    #[error("could not get the {what}: {source}")]
     System {
         /// What is missing.
         what: &'static str,
