@@ -31,6 +31,7 @@ fn related<const N: usize>(reports: [(Report, Via); N]) -> Vec<u64> {
 #[test]
 fn answer_at_a_remembered_address_counts_only_if_a_seed_reaches_its_ensemble() {
     let remembered = |server, cluster| (member(server, cluster), Via::RememberedAddress);
+    assert!(related([remembered(2, 7)]).is_empty());
     assert_eq!(related([(member(1, 7), Via::OwnSeed), remembered(2, 7), remembered(3, 8)]), [1, 2]);
 }
 
