@@ -403,6 +403,16 @@ fn random_rollouts_and_worlds_of_bare_consensus_pass() {
 }
 
 #[test]
+fn rollout_without_faults_skips_the_idle_time_of_its_seed() {
+    let swarm = Swarm::default();
+    // Every third seed has no faults.
+    let seed = (0..).step_by(3).find(|seed| !swarm.case(*seed).idle.is_zero()).unwrap();
+    let report = swarm.run_rollout(seed);
+    assert_eq!(report.failure, None, "seed {seed}");
+    assert!(report.virtual_time < swarm.case(seed).idle, "seed {seed}: {:?}", report.virtual_time);
+}
+
+#[test]
 fn command_can_be_guarded_by_a_term() {
     quorate_sim::check(0..1, async |world: World| {
         world.set_machines(&Machines::new().with::<Count>("count"));

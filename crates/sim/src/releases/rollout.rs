@@ -68,6 +68,8 @@ impl Swarm {
         if is_calm {
             let final_faults = FinalFaults::healed((1..=case.config.voters).map(ServerId::new).collect());
             case = Case { plan: Plan::default(), final_faults, until: Time::from_millis(2_000), ..case };
+            // The clients of a calm world never stop, so an idle time would be up to two hours under load.
+            case.idle = Duration::ZERO;
             // Under this load, a server with a slow disk never catches up, so the operator would wait for ever.
             case.config.disk_latency = Latency::default();
             // A restarted server serves only after a comparison of its machines, and each new epoch interrupts that.
