@@ -184,6 +184,7 @@ def wrong_settings(servers: Chart) -> Findings:
     servers.configure([0], f"backup.dir={backups}", "maxClientCnxns=1", f"server.4={HOST}:2888:3888:observer")
     servers.start_until_ready(0)
     until("the backup has failed", lambda: servers.value(0, "backup_failures") and servers.value(0, "last_backup"))
+    until("the server has the stored members", lambda: servers.value(0, "configured_members_differ"))
     recording = record(servers, 62)
     yield recording, ["QuorateBackupFails", "QuorateBackupOld"], "the directory with a backup of three days ago is read-only"
     yield recording, ["QuorateMembersDiffer"], "one configuration lists a fourth server"
