@@ -149,7 +149,8 @@ pub enum RunError {
         "cannot set up TLS for a port: {0}; correct the files named by ssl.keyStore.location and ssl.trustStore.location"
     )]
     ClientTls(#[from] TlsError),
-    /// The operating system did not provide something that every server needs: entropy, a clock, a thread or a socket.
+    /// The operating system did not provide something that every server needs: entropy, a clock, a thread or a socket. Also returned
+    /// if a signal interrupts the removal of servers.
     #[error("could not get the {what}: {source}")]
     System {
         /// What is missing.
