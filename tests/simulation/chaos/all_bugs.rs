@@ -11,10 +11,11 @@ mod stage;
 use stage::{App, Home, assert_found, check};
 
 macro_rules! planted {
-    ($($work:ident: $check:ident,)+) => {$(
+    (within $seeds:literal seeds; $($work:ident: $check:ident,)+) => {$(
         mod $work {
             use super::*;
 
+            const SEEDS: u64 = $seeds;
             const APP: App = App {
                 work: |stage, index, client| Box::pin(apps::$work(stage, index, client)),
                 check: |stage, client| Box::pin(apps::$check(stage, client)),
@@ -22,12 +23,12 @@ macro_rules! planted {
 
             #[test]
             fn is_found_in_processes() {
-                assert_found(APP, Home::Processes);
+                assert_found(SEEDS, APP, Home::Processes);
             }
 
             #[test]
             fn is_found_on_hosts() {
-                assert_found(APP, Home::Hosts);
+                assert_found(SEEDS, APP, Home::Hosts);
             }
 
             #[test]
@@ -49,9 +50,9 @@ macro_rules! planted {
 }
 
 planted! {
+    within 100 seeds;
     watch_after_read: cache_is_current,
     write_without_version: nothing,
-    lock_without_fencing: nothing,
     stale_read: nothing,
     leader_that_ignores_its_loss: nothing,
     retry_that_is_not_idempotent: jobs_are_unique,
@@ -63,4 +64,10 @@ planted! {
     one_event_taken_for_one_change: all_changes_are_counted,
     takeover_that_works_only_once: nothing,
     listed_member_taken_to_exist: nothing,
+}
+
+// This bug needs a pause that begins during a write of 20 ms and outlasts the session. On hosts, about one seed in 150 has such a pause.
+planted! {
+    within 1000 seeds;
+    lock_without_fencing: nothing,
 }

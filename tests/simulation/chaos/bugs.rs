@@ -15,7 +15,7 @@ macro_rules! planted {
 
             #[test]
             fn is_found() {
-                assert_found(APP, Home::$home);
+                assert_found(100, APP, Home::$home);
             }
 
             #[test]

@@ -142,9 +142,9 @@ pub(super) fn check(seeds: u64, app: App, home: Home, has_bug: bool) {
     });
 }
 
-/// Asserts that the chaos finds the bug of `app` within 100 seeds, and shrinks its faults. Prints the report.
-pub(super) fn assert_found(app: App, home: Home) {
-    let Some(report) = report_of("bug", || check(100, app, home, true)) else { return };
+/// Asserts that the chaos finds the bug of `app` within `seeds` seeds, and shrinks its faults. Prints the report.
+pub(super) fn assert_found(seeds: u64, app: App, home: Home) {
+    let Some(report) = report_of("bug", || check(seeds, app, home, true)) else { return };
     println!("{report}");
     let headline = report.lines().find(|line| line.starts_with("seed ")).unwrap();
     assert!(headline.contains("apps.rs"), "{headline}");
