@@ -137,6 +137,7 @@ async fn run(demo: &Arc<Demo>) -> Result<()> {
     let all = try_join_all(nodes.iter().map(|node| node.until(|status| status.applied >= zxid))).await?;
     let states = all.iter().map(|status| format!("{} with digest {:016x}", status.applied, status.digest));
     states.for_each(|state| log(&format!("at zxid {state}")));
+    join_all(nodes.iter().map(Node::stop)).await;
     Ok(())
 }
 
