@@ -66,7 +66,7 @@ planted! {
     listed_member_taken_to_exist: nothing,
 }
 
-// This bug needs a pause that begins during a write of 20 ms and outlasts the session. On hosts, about one seed in 150 has such a pause.
+// This bug needs a pause that begins during a write of 20 ms and outlasts the session. On hosts, about one seed in 200 has such a pause.
 planted! {
     within 1000 seeds;
     lock_without_fencing: nothing,
