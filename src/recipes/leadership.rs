@@ -16,7 +16,8 @@ use super::{Contender, Lock, RecipeError};
 
 /// Leader election among clients: one client leads at a time. The others wait, and lead in the order of their arrival.
 ///
-/// Processes with Curator's `LeaderSelector` at the same path are candidates too.
+/// Processes with Curator's `LeaderSelector` at the same path are candidates too. A `Leadership` ignores the nodes of Curator's
+/// `LeaderLatch`, so those two can lead at the same time.
 ///
 /// ```
 /// # use quorate::client::Client;
