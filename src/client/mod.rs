@@ -5,10 +5,12 @@
 //! - Calls are executed and answered in the order in which they were issued. But a `local` read may overtake earlier
 //!   calls, and later calls may run between the requests of a call that needs several, such as `with_parents`. If a
 //!   write is refused with `Throttled` because too many requests are waiting, later writes may still be executed.
+//!   A read that is retried after a reconnect can see later writes of the same client; see [`ReadCall`].
 //! - A broken connection never fails a call. Every write has a request id, unique in its session. After a reconnect the
 //!   client resends unanswered writes with the same ids, and the quorum executes each write once.
 //! - Watches survive reconnects. A one-shot watch also reports a change that happened while the client was
-//!   disconnected. A persistent watch reports all such changes, or reports that events were lost.
+//!   disconnected, unless its node was created and deleted again. A persistent watch reports all such changes, or reports
+//!   that events were lost.
 //! - The end of a session is never silent: every call fails, every watch ends, and no new session takes its place.
 //!
 //! A call has no timeout of its own. It waits as long as the session lives. Before there is a session, it waits

@@ -16,7 +16,8 @@ use crate::peer::Request;
 use crate::types::{RequestPath, WatchEvent, WatchEventKind, WatchTarget, Zxid};
 
 /// A one-shot watch, as a future. It resolves with the first change after the read that registered it, and survives
-/// reconnects.
+/// reconnects. However, a watch on a missing node does not fire if the node is created and deleted again while the client is
+/// disconnected.
 ///
 /// Dropping it also removes the watch at the server.
 #[derive(Debug)]
