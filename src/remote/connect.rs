@@ -9,8 +9,8 @@ use tokio::time::timeout;
 
 use super::connector::Protection;
 use super::dialler::DialSettings;
-use super::serve::WAITING_KIB;
 use super::server_list::ServerList;
+use super::unanswered::WAITING_KIB;
 use super::{ClientCertificates, ConnectError, Servers};
 use crate::client::{Client, ClientError, ClientOptions};
 use crate::platform;

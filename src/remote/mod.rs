@@ -23,6 +23,7 @@ pub(crate) mod questions;
 mod serve;
 mod server_list;
 mod tls;
+mod unanswered;
 mod x509;
 
 #[cfg(test)]

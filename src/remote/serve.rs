@@ -1,4 +1,4 @@
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::VecDeque;
 use std::future::poll_fn;
 use std::io;
 use std::net::SocketAddr;
@@ -8,14 +8,13 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use futures::{FutureExt as _, StreamExt as _};
-use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::TcpListener;
-use tokio::sync::Semaphore;
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::message::{ClientMessage, MAX_ITEMS, refuse_if_too_long};
+use super::unanswered::Unanswered;
 use super::{ClientTls, ServeError, receive_greeting};
 use crate::codec;
 use crate::load::limits::REMOTE_DECODING;
@@ -37,9 +36,6 @@ const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// How many clients are served at once by default. Each needs a file descriptor, and a process often has only 1,024.
 pub(crate) const CONNECTIONS: usize = 500;
-
-/// How many KiB of a client's requests may wait for the node.
-pub(super) const WAITING_KIB: usize = 4 << 10;
 
 /// The memory of a decoded operation, path or ACL entry without its text, in bytes.
 const ITEM_LEN: usize = 64;
@@ -325,61 +321,6 @@ struct Pending {
     has_session: Arc<AtomicBool>,
 }
 
-/// The unanswered requests of a client. The node disconnects a client that has too many of them, so `add` makes further
-/// requests wait until earlier ones are answered.
-struct Unanswered {
-    requests: Semaphore,
-    /// The memory that is still available for unanswered requests; one permit per KiB.
-    memory: Semaphore,
-    /// The size of each unanswered request in KiB, by tag.
-    sizes: Mutex<BTreeMap<u64, u32>>,
-    /// The tags of the unanswered heartbeats. The limits do not apply to heartbeats.
-    heartbeats: Mutex<Vec<u64>>,
-    /// The tags of the requests that are refused with `ReconfigDisabled`.
-    disabled: Mutex<BTreeSet<u64>>,
-}
-
-impl Unanswered {
-    fn new(limit: usize) -> Self {
-        Self {
-            requests: Semaphore::new(limit.min(Semaphore::MAX_PERMITS)),
-            memory: Semaphore::new(WAITING_KIB),
-            sizes: Mutex::default(),
-            heartbeats: Mutex::default(),
-            disabled: Mutex::default(),
-        }
-    }
-
-    async fn add(&self, tag: u64, len: usize) -> Result<(), ServeError> {
-        if self.sizes.lock().contains_key(&tag) {
-            return Err(ServeError::Invalid(format!("two unanswered requests with the tag {tag}")));
-        }
-        // A request that needs more than all the memory waits until it is alone.
-        let kib = u32::try_from((len >> 10).min(WAITING_KIB)).unwrap_or(u32::MAX);
-        // This fails only if a semaphore is closed, which never happens.
-        if let (Ok(request), Ok(memory)) =
-            (self.requests.acquire().await, self.memory.acquire_many(kib).await)
-        {
-            request.forget();
-            memory.forget();
-            self.sizes.lock().insert(tag, kib);
-        }
-        Ok(())
-    }
-
-    fn remove(&self, tag: u64) {
-        let mut heartbeats = self.heartbeats.lock();
-        match heartbeats.iter().position(|heartbeat| *heartbeat == tag) {
-            Some(index) => drop(heartbeats.swap_remove(index)),
-            None => {
-                let kib = self.sizes.lock().remove(&tag).unwrap_or(0);
-                self.memory.add_permits(kib as usize);
-                self.requests.add_permits(1);
-            }
-        }
-    }
-}
-
 /// Sends deliveries to the client until the connection is closed. `shown` is the largest zxid that the client has seen.
 async fn send(
     mut write: impl AsyncWrite + Unpin,
@@ -512,6 +453,7 @@ mod tests {
     use crate::peer::{Answer, SessionRequest};
     use crate::remote::greet;
     use crate::remote::tests::run;
+    use crate::remote::unanswered::WAITING_KIB;
     use crate::types::{ClientId, ExpectedVersion, WatchEvent, WatchEventKind, Write};
     use crate::{LocalEnsemble, Zxid};
 
