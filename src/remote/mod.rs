@@ -16,6 +16,7 @@ pub(crate) mod connector;
 mod dial_schedule;
 mod dialler;
 mod error;
+mod footprint;
 mod greeting;
 mod message;
 pub(crate) mod operator;

@@ -1,4 +1,4 @@
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::future::poll_fn;
 use std::io;
 use std::net::SocketAddr;
@@ -13,6 +13,7 @@ use tokio::net::TcpListener;
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
+use super::footprint::Footprint;
 use super::message::{ClientMessage, MAX_ITEMS, refuse_if_too_long};
 use super::unanswered::Unanswered;
 use super::{ClientTls, ServeError, receive_greeting};
@@ -278,7 +279,7 @@ impl RemoteClients {
                     return Err(ServeError::Invalid("an identity without credentials".to_owned()));
                 }
                 mut request => {
-                    unanswered.add(tag, len).await?;
+                    unanswered.add(tag, len, Footprint::of(&request)).await?;
                     if matches!(request, Request::ChangeMembers(_))
                         && !self.node.allows_remote_member_changes()
                     {
@@ -332,13 +333,16 @@ async fn send(
 ) -> Result<(), ServeError> {
     let (mut opened, mut write_timeout) = (Some(opened), HANDSHAKE_TIMEOUT);
     let mut batch = BytesMut::new();
-    let mut skips_replies = false;
+    // Once this is set, the replies with other tags are discarded.
+    let mut kept_tags: Option<BTreeSet<u64>> = None;
     loop {
         let mut next = deliveries.next().await;
         let (mut is_closed, mut replies, mut events) = (false, 0, 0);
         let shown_before_batch = shown;
         while let Some(mut delivery) = next {
-            if skips_replies && matches!(delivery, Delivery::Reply(_)) {
+            if let (Delivery::Reply(reply), Some(kept)) = (&delivery, &kept_tags)
+                && !kept.contains(&reply.tag)
+            {
                 next = deliveries.next().await;
                 continue;
             }
@@ -368,7 +372,9 @@ async fn send(
         if batch.len() >= BATCH_LEN {
             // No further heartbeat will be answered here, and the client retries its requests at a different server. It
             // still gets its watch events, because that server may no longer remember them.
-            skips_replies = deliveries.close_reason() == Some(CloseReason::NotServing);
+            if deliveries.close_reason() == Some(CloseReason::NotServing) {
+                kept_tags.get_or_insert_with(|| unanswered.indispensable());
+            }
             let heartbeats = take_heartbeats(&mut deliveries, unanswered, shown_before_batch)?;
             if !heartbeats.is_empty() {
                 replies += heartbeats.len() as u64;
@@ -451,6 +457,7 @@ mod tests {
     use super::*;
     use crate::node::Connection;
     use crate::peer::{Answer, SessionRequest};
+    use crate::remote::footprint::tests::footprint;
     use crate::remote::greet;
     use crate::remote::tests::run;
     use crate::remote::unanswered::WAITING_KIB;
@@ -538,7 +545,7 @@ mod tests {
             let (_, len) =
                 decode(codec::encode_frame(&ClientMessage::Request { tag: 1, request }).unwrap()).unwrap();
             let unanswered = Unanswered::new(10);
-            unanswered.add(1, len).await.unwrap();
+            unanswered.add(1, len, footprint("check /a")).await.unwrap();
             assert_eq!(unanswered.memory.available_permits(), 0);
         });
     }
@@ -547,11 +554,14 @@ mod tests {
     fn tag_can_be_used_again_only_after_its_reply() {
         run(async {
             let unanswered = Unanswered::new(10);
-            unanswered.add(7, 1 << 20).await.unwrap();
-            assert!(matches!(unanswered.add(7, 1 << 20).await, Err(ServeError::Invalid(_))));
+            unanswered.add(7, 1 << 20, footprint("set /a")).await.unwrap();
+            assert!(matches!(
+                unanswered.add(7, 1 << 20, footprint("set /a")).await,
+                Err(ServeError::Invalid(_))
+            ));
             unanswered.remove(7);
             assert_eq!(unanswered.memory.available_permits(), WAITING_KIB);
-            unanswered.add(7, 1 << 20).await.unwrap();
+            unanswered.add(7, 1 << 20, footprint("set /a")).await.unwrap();
         });
     }
 }

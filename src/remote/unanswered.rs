@@ -1,11 +1,13 @@
 //! A server's record of the requests that one remote client is waiting for.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
 use super::ServeError;
+use super::footprint::{Footprint, indispensable};
 
 /// How many KiB of a client's requests may wait for the node.
 pub(super) const WAITING_KIB: usize = 4 << 10;
@@ -16,12 +18,20 @@ pub(super) struct Unanswered {
     requests: Semaphore,
     /// The memory that is still available for unanswered requests; one permit per KiB.
     pub(super) memory: Semaphore,
-    /// The size of each unanswered request in KiB, by tag.
-    sizes: Mutex<BTreeMap<u64, u32>>,
+    by_tag: Mutex<BTreeMap<u64, Waiting>>,
+    /// How many requests were ever added.
+    added: AtomicU64,
     /// The tags of the unanswered heartbeats. The limits do not apply to heartbeats.
     pub(super) heartbeats: Mutex<Vec<u64>>,
     /// The tags of the requests that are refused with `ReconfigDisabled`.
     pub(super) disabled: Mutex<BTreeSet<u64>>,
+}
+
+struct Waiting {
+    /// The request's place in the order of arrival, which tags need not follow.
+    position: u64,
+    kib: u32,
+    footprint: Footprint,
 }
 
 impl Unanswered {
@@ -29,14 +39,15 @@ impl Unanswered {
         Self {
             requests: Semaphore::new(limit.min(Semaphore::MAX_PERMITS)),
             memory: Semaphore::new(WAITING_KIB),
-            sizes: Mutex::default(),
+            by_tag: Mutex::default(),
+            added: AtomicU64::new(0),
             heartbeats: Mutex::default(),
             disabled: Mutex::default(),
         }
     }
 
-    pub(super) async fn add(&self, tag: u64, len: usize) -> Result<(), ServeError> {
-        if self.sizes.lock().contains_key(&tag) {
+    pub(super) async fn add(&self, tag: u64, len: usize, footprint: Footprint) -> Result<(), ServeError> {
+        if self.by_tag.lock().contains_key(&tag) {
             return Err(ServeError::Invalid(format!("two unanswered requests with the tag {tag}")));
         }
         // A request that needs more than all the memory waits until it is alone.
@@ -47,7 +58,8 @@ impl Unanswered {
         {
             request.forget();
             memory.forget();
-            self.sizes.lock().insert(tag, kib);
+            let position = self.added.fetch_add(1, Ordering::Relaxed);
+            self.by_tag.lock().insert(tag, Waiting { position, kib, footprint });
         }
         Ok(())
     }
@@ -57,10 +69,18 @@ impl Unanswered {
         match heartbeats.iter().position(|heartbeat| *heartbeat == tag) {
             Some(index) => drop(heartbeats.swap_remove(index)),
             None => {
-                let kib = self.sizes.lock().remove(&tag).unwrap_or(0);
+                let kib = self.by_tag.lock().remove(&tag).map_or(0, |waiting| waiting.kib);
                 self.memory.add_permits(kib as usize);
                 self.requests.add_permits(1);
             }
         }
+    }
+
+    /// Returns the tags of the requests whose replies a retry [cannot replace](super::footprint).
+    pub(super) fn indispensable(&self) -> BTreeSet<u64> {
+        let by_tag = self.by_tag.lock();
+        let mut requests = Vec::from_iter(by_tag.iter());
+        requests.sort_unstable_by_key(|(_, waiting)| waiting.position);
+        indispensable(requests.into_iter().rev().map(|(tag, waiting)| (*tag, &waiting.footprint)))
     }
 }

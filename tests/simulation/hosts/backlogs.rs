@@ -1,6 +1,6 @@
 //! A remote worker whose responses queue up at the server, because its link is slower than its reads.
 
-use futures::future::{join, select};
+use futures::future::{join, join_all, select};
 use futures::{FutureExt as _, StreamExt as _, stream};
 use quorate::Client;
 use quorate::client::WatchItem;
@@ -10,17 +10,17 @@ use quorate_sim::{World, WorldConfig, check_with, net};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, copy, split};
 use tokio::time::sleep;
 
-use super::support::seconds;
+use super::support::{Replica, check, seconds};
 
 /// 4 Mbit/s. The backlog of 64 responses of 100 kB then takes longer than the session timeout.
 const BYTES_PER_SECOND: u32 = 500_000;
 
-/// Passes each connection on to the quorum, and reads the responses no faster than the link can carry them.
-async fn link() -> Result<(), BoxError> {
+/// Passes each connection on to `server`, and reads the responses no faster than the link can carry them.
+async fn link(server: impl AsRef<str>) -> Result<(), BoxError> {
     let mut listener = net::listen(2181)?;
     while let Some(worker) = listener.next().await {
         let (mut from_worker, to_worker) = split(worker?);
-        let (from_server, mut to_server) = split(net::connect("quorum:2181").await?);
+        let (from_server, mut to_server) = split(net::connect(server.as_ref()).await?);
         let up = Box::pin(async move { copy(&mut from_worker, &mut to_server).await });
         tokio::spawn(select(up, Box::pin(throttle(from_server, to_worker))).map(drop));
     }
@@ -52,7 +52,7 @@ fn check_with_large_node<F: Future<Output = ()>>(test: impl Fn(World) -> F) {
 #[test]
 fn holder_keeps_its_lock_behind_a_backlog_of_reads() {
     check_with_large_node(async |world: World| {
-        world.host("link", |_| link());
+        world.host("link", |_| link("quorum:2181"));
         let worker = world.host("worker", |_| async {
             let client = Client::connect("link:2181").await?;
             let guard = Lock::new(&client, "/lock")?.acquire().await?;
@@ -69,7 +69,7 @@ fn holder_keeps_its_lock_behind_a_backlog_of_reads() {
 #[test]
 fn event_that_heartbeats_have_bypassed_is_reported_after_a_reconnect() {
     check_with_large_node(async |world: World| {
-        let link = world.host("link", |_| link());
+        let link = world.host("link", |_| link("quorum:2181"));
         let worker = world.host("worker", |_| async {
             let client = Client::connect("link:2181").await?;
             let mut watch = client.watch("/flag").await?;
@@ -100,7 +100,7 @@ fn read_that_takes_most_of_the_lease_completes() {
             let name = "x".repeat(BYTES_PER_SECOND as usize);
             client.create(format!("/list/{number}{name}"), "").await.unwrap();
         }
-        world.host("link", |_| link());
+        world.host("link", |_| link("quorum:2181"));
         let worker = world.host("worker", |_| async {
             let client = Client::connect("link:2181").await?;
             let list = client.with_timeout(seconds(30)).children("/list").await;
@@ -108,5 +108,63 @@ fn read_that_takes_most_of_the_lease_completes() {
             Ok::<_, BoxError>(())
         });
         worker.exited().await;
+    });
+}
+
+/// Runs `work` behind a slow link to a follower, and stops the leader while the first responses are in transit.
+fn check_while_the_leader_stops<F>(work: fn(Client) -> F)
+where
+    F: Future<Output = Result<(), BoxError>> + Send + 'static,
+{
+    check(0..1, async |world: World| {
+        let start = |name| Replica::with(&world, name, |builder| builder.open_clients("0.0.0.0:2181"));
+        let mut replicas = ["a.app", "b.app", "c.app"].map(start);
+        join_all(replicas.iter().map(|replica| replica.ready(&world))).await;
+        let leading = world.leading_host().await;
+        replicas.sort_by_key(|replica| replica.host.name() == leading.name());
+        let [follower, _, leader] = &replicas;
+        let client = follower.client().await;
+        for path in inbox().chain(["/large".to_owned()]) {
+            client.create(path, vec![1; 100_000]).await.unwrap();
+        }
+        let server = format!("{}:2181", follower.host.name());
+        world.host("link", move |_| link(server.clone()));
+        let worker =
+            world.host("worker", move |_| async move { work(Client::connect("link:2181").await?).await });
+        world.sleep(seconds(1) / 2).await;
+        leader.stop().await;
+        worker.exited().await;
+    });
+}
+
+fn inbox() -> impl Iterator<Item = String> {
+    (0..20).map(|number| format!("/letter-{number}"))
+}
+
+#[test]
+fn read_does_not_see_the_delete_behind_it_when_its_server_stops_serving() {
+    check_while_the_leader_stops(|client| async move {
+        let take = |path: String| join(client.get(&path).into_future(), client.delete(&path).into_future());
+        for (letter, deleted) in join_all(inbox().map(take)).await {
+            assert_eq!(letter.map(|letter| letter.bytes().len()), Ok(100_000));
+            deleted?;
+        }
+        Ok(())
+    });
+}
+
+#[test]
+fn holder_that_reads_much_and_writes_other_nodes_keeps_its_lock_when_its_server_stops_serving() {
+    check_while_the_leader_stops(|client| async move {
+        let guard = Lock::new(&client, "/lock")?.acquire().await?;
+        let write = async {
+            sleep(seconds(1) / 10).await;
+            guard.write(|multi| multi.put("/progress", "")).await
+        };
+        tokio::select! {
+            biased;
+            loss = guard.lost() => panic!("the lock is lost: {loss:?}"),
+            ((), written) = join(read_much(&client, 60), write) => Ok(written.map(drop)?),
+        }
     });
 }
