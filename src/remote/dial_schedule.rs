@@ -15,6 +15,8 @@
 //!    live long enough to complete. So after a server has closed a dial, later dials get twice as long before the next starts.
 //! 5. Each dial looks its name up again. A client that resumes a session uses the previous answer if the lookup fails or is
 //!    late, and dials a new address as soon as the late answer arrives.
+//! 6. A remembered address may belong to a different ensemble by now, so its server cannot end the session. Once such a
+//!    server has answered, the client must therefore reach it with a fresh answer too, or it would never learn of an expiry.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -128,6 +130,7 @@ struct OpenDial {
     id: DialId,
     server: usize,
     turn: usize,
+    source: AddressSource,
     started: Time,
 }
 
@@ -290,11 +293,13 @@ impl DialSchedule {
 
     /// Dials the next server that has addresses. Skips the servers that wait for a late lookup.
     fn dial_next_server(&mut self, now: Time, demand: Demand) -> Step {
+        let needs_fresh_answer =
+            self.last_greeted.is_some_and(|dial| dial.source == AddressSource::Remembered);
         for _ in 0..self.servers.len() {
             let Some(server) = self.servers.front_mut() else { break };
             let may_remember = demand.resumes && !server.addresses.is_empty();
             // An open dial is overdue by now, so the client has no time to wait for a lookup as well.
-            let is_urgent = may_remember && !self.open.is_empty();
+            let is_urgent = may_remember && !self.open.is_empty() && !needs_fresh_answer;
             let source = match std::mem::replace(&mut server.lookup, Lookup::Needed) {
                 Lookup::Needed => {
                     server.lookup = Lookup::Running { since: now };
@@ -313,6 +318,12 @@ impl DialSchedule {
                     self.servers.rotate_left(1);
                     continue;
                 }
+                // With late lookups, fresh and remembered answers take turns. Chance keeps them from doing so in step with the
+                // addresses, or with the backends of a load balancer.
+                Lookup::Answered if needs_fresh_answer && self.rng.chance(1, 2) => {
+                    server.lookup = Lookup::Answered;
+                    AddressSource::Lookup
+                }
                 Lookup::Answered | Lookup::Moved => AddressSource::Lookup,
                 Lookup::Failed(_) if may_remember => AddressSource::Remembered,
                 Lookup::Failed(reason) => {
@@ -327,7 +338,7 @@ impl DialSchedule {
             server.turn = turn.wrapping_add(1);
             self.servers.rotate_left(1);
             self.next_dial = DialId(id.0 + 1);
-            self.open.push_back(OpenDial { id, server: dial.server, turn, started: now });
+            self.open.push_back(OpenDial { id, server: dial.server, turn, source, started: now });
             return Step::Dial(dial);
         }
         Step::Wait(None)

@@ -55,6 +55,8 @@ struct RouteTable {
 enum Lookups {
     #[default]
     Prompt,
+    /// Slightly slower than a dial waits.
+    Slow,
     Late,
     Failing,
 }
@@ -121,6 +123,7 @@ impl StreamNetwork for Routed {
         let lookups = self.routes.0.lock().lookups;
         match lookups {
             Lookups::Prompt => {}
+            Lookups::Slow => sleep(Duration::from_millis(300)).await,
             Lookups::Late => sleep(seconds(9)).await,
             Lookups::Failing => return Err(io::Error::other("the name service is down")),
         }
@@ -344,6 +347,29 @@ fn client_learns_that_its_session_has_expired_although_every_lookup_is_late() {
         let outcome = world.timeout(seconds(10), client.sync().into_future()).await;
         assert_eq!(outcome.map(Result::err), Some(Some(ClientError::SessionExpired)));
     });
+}
+
+#[test]
+fn client_learns_that_its_session_has_expired_although_every_second_dial_gets_no_response() {
+    for servers in ["name", "balancer"] {
+        for lookups in [Lookups::Prompt, Lookups::Slow] {
+            check(0..3, async |world: World| {
+                let (_replicas, routes) = (ensemble(&world, &SERVERS[..1]).await, Routes::default());
+                let proxy = relay(&world, "proxy", |_, worker| forward(worker));
+                routes.set_name("name", &["proxy", DEAD]);
+                routes.set_balancer("balancer", &["proxy", DEAD]);
+                let client = client(&world, &routes, servers).await;
+                routes.set_lookups(lookups);
+                proxy.isolate();
+                world.sleep(seconds(15 + world.seed())).await;
+                proxy.crash();
+                proxy.restart();
+                proxy.rejoin();
+                let outcome = world.timeout(seconds(30), client.sync().into_future()).await;
+                assert_eq!(outcome.map(Result::err), Some(Some(ClientError::SessionExpired)), "{servers}");
+            });
+        }
+    }
 }
 
 #[test]
