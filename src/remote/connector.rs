@@ -23,7 +23,7 @@ use crate::node::{Connection, Connector, Delivery, Inbound, OpenError, Outbound,
 use crate::peer::{CloseReason, Reply, Request, SessionRequest};
 use crate::transport::links::StreamNetwork;
 use crate::transport::links::frames::{FrameReader, Stream};
-use crate::transport::links::network::connect_to_one;
+use crate::transport::links::network::connect_in_turn;
 use crate::transport::links::secret::CallerSide;
 use crate::types::{ClientId, ErrorCode, ZnodePath, Zxid};
 
@@ -86,17 +86,11 @@ pub(super) struct NetworkServer {
     pub(super) network: Arc<dyn StreamNetwork>,
     pub(super) protection: Protection,
     pub(super) runtime: Handle,
-    /// Counts the attempts, from a random number.
+    /// Counts the calls of [`Dial::dial`].
     pub(super) turn: AtomicUsize,
 }
 
 impl NetworkServer {
-    /// Connects to the first of the resolved addresses that accepts, beginning with the one whose turn it is.
-    pub(super) async fn connect(&self, addresses: Vec<String>) -> Result<Box<dyn Stream>, ConnectError> {
-        let turn = self.turn.fetch_add(1, Ordering::Relaxed);
-        connect_to_one(&*self.network, addresses, turn).await.map_err(|error| self.unreachable(&error))
-    }
-
     /// Encrypts a new connection, if the client has certificates or a secret.
     pub(super) async fn protect(&self, stream: Box<dyn Stream>) -> Result<Box<dyn Stream>, ConnectError> {
         match &self.protection {
@@ -124,9 +118,9 @@ impl Dial for NetworkServer {
 
     fn dial(&self) -> BoxFuture<'_, Result<Box<dyn Stream>, ConnectError>> {
         async {
-            let found = self.network.resolve(&self.address).await;
-            let stream = self.connect(found.map_err(|error| self.unreachable(&error))?).await?;
-            self.protect(stream).await
+            let turn = self.turn.fetch_add(1, Ordering::Relaxed);
+            let connected = connect_in_turn(&*self.network, &self.address, turn).await;
+            self.protect(connected.map_err(|error| self.unreachable(&error))?).await
         }
         .boxed()
     }

@@ -6,7 +6,8 @@
 //! instead tries one address at a time, and can spend its whole session timeout on a dead one.
 //!
 //! 1. The servers take turns, and so do the addresses of a name. If a dial is unanswered for a fortieth of the session
-//!    timeout, the next one starts.
+//!    timeout, the next one starts. Each client has its own random order of the addresses, because neighbouring addresses
+//!    share a zone and fail together.
 //! 2. A dial may take a whole session timeout. It continues while a different server rejects the session, so that a near
 //!    server without a quorum cannot starve a distant one.
 //! 3. With [`MAX_OPEN`] dials open, the next one waits for a quarter of the session timeout. The oldest dial makes room
@@ -21,6 +22,8 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
+use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
+
 use crate::client::servers::Demand;
 use crate::types::{SeededRng, Time};
 
@@ -31,6 +34,8 @@ const MAX_OPEN: usize = 8;
 #[derive(Debug)]
 pub(super) struct DialSchedule {
     rng: SeededRng,
+    /// The seed of the hash that orders addresses. Unlike a shuffle, a hash keeps their order from one lookup to the next.
+    order_seed: u64,
     /// The servers in the order of their turns. The first is dialled next.
     servers: VecDeque<Server>,
     /// How many servers were ever added.
@@ -77,8 +82,6 @@ pub(super) struct Dial {
     pub(super) name: String,
     /// The addresses of the name. If one refuses the connection, the dial continues with the next.
     pub(super) addresses: Vec<String>,
-    /// The index of the first address to try, modulo their number.
-    pub(super) turn: usize,
     pub(super) source: AddressSource,
 }
 
@@ -104,7 +107,7 @@ pub(super) enum Failure {
 struct Server {
     number: usize,
     name: String,
-    /// The last successful answer of the name service, sorted.
+    /// The last successful answer of the name service, in the order of the turns.
     addresses: Vec<String>,
     turn: usize,
     lookup: Lookup,
@@ -139,6 +142,7 @@ impl DialSchedule {
     pub(super) fn new(seed: [u8; 32]) -> Self {
         Self {
             rng: SeededRng::new(seed),
+            order_seed: xxh3_64(&seed),
             servers: VecDeque::new(),
             added: 0,
             open: VecDeque::new(),
@@ -184,7 +188,8 @@ impl DialSchedule {
             Err(reason) => Lookup::Failed(reason),
             Ok(addresses) if addresses.is_empty() => Lookup::Failed("the name has no address".to_owned()),
             Ok(mut addresses) => {
-                addresses.sort_unstable();
+                addresses
+                    .sort_by_cached_key(|address| xxh3_64_with_seed(address.as_bytes(), self.order_seed));
                 let new = addresses.iter().position(|address| !server.addresses.contains(address));
                 server.addresses = addresses;
                 match (new, &server.lookup) {
@@ -333,8 +338,8 @@ impl DialSchedule {
                 }
             };
             let (id, turn) = (self.next_dial, server.turn);
-            let (name, addresses) = (server.name.clone(), server.addresses.clone());
-            let dial = Dial { id, server: server.number, name, addresses, turn, source };
+            let (name, addresses) = (server.name.clone(), server.addresses_to_try(&mut self.rng));
+            let dial = Dial { id, server: server.number, name, addresses, source };
             server.turn = turn.wrapping_add(1);
             self.servers.rotate_left(1);
             self.next_dial = DialId(id.0 + 1);
@@ -347,6 +352,19 @@ impl DialSchedule {
     fn remove(&mut self, id: DialId) -> Option<OpenDial> {
         let place = self.open.iter().position(|dial| dial.id == id)?;
         self.open.remove(place)
+    }
+}
+
+impl Server {
+    /// Returns the address whose turn it is, and then the others in random order. In a fixed order, a run of addresses that
+    /// refuse connections would lead several dials to the same address behind it, which may be dead.
+    fn addresses_to_try(&self, rng: &mut SeededRng) -> Vec<String> {
+        let mut addresses = self.addresses.clone();
+        addresses.rotate_left(self.turn.checked_rem(self.addresses.len()).unwrap_or(0));
+        if let [_, others @ ..] = addresses.as_mut_slice() {
+            others.sort_by_cached_key(|_| rng.next_u64());
+        }
+        addresses
     }
 }
 

@@ -89,7 +89,7 @@ impl Caller {
     /// Returns the name and the first address of each dial.
     fn targets(&self) -> Vec<(&str, &str)> {
         let dials = self.dials.iter().map(|(_, dial)| dial);
-        dials.map(|dial| (&*dial.name, &*dial.addresses[dial.turn % dial.addresses.len()])).collect()
+        dials.map(|dial| (&*dial.name, &*dial.addresses[0])).collect()
     }
 
     fn sources(&self) -> Vec<AddressSource> {
@@ -127,6 +127,25 @@ fn seeds_spread_the_first_dials_over_all_addresses() {
     let mut callers = Vec::from_iter((0..50).map(|seed| Caller::with_seed(seed, &["one", "two"])));
     callers.iter_mut().for_each(|caller| caller.run_until(0));
     assert_eq!(BTreeSet::from_iter(callers.iter().flat_map(Caller::targets)).len(), 6);
+}
+
+#[test]
+fn overlapping_dials_leave_a_lost_zone_also_beside_addresses_that_refuse() {
+    for (per_zone, refusing) in [(16, 0), (3, 9)] {
+        let pods = (0..3 * per_zone).map(|pod| format!("10.{}.0.{pod}", pod % 3));
+        let addresses = Vec::from_iter(pods.chain((0..refusing).map(|pod| format!("[fd00::{pod}]"))));
+        for seed in 0..100 {
+            let mut caller = Caller::with_seed(seed, &["app"]);
+            caller.lookups = Some(Ok(addresses.clone()));
+            caller.refresh();
+            caller.run_until(2_000);
+            let mut accepting = caller
+                .dials
+                .iter()
+                .filter_map(|(_, dial)| dial.addresses.iter().find(|it| it.starts_with("10.")));
+            assert!(accepting.any(|address| !address.starts_with("10.0.")), "seed {seed}");
+        }
+    }
 }
 
 #[test]
@@ -217,6 +236,7 @@ fn failed_or_empty_lookup_is_replaced_by_the_last_answer_immediately() {
         caller.refresh();
         caller.run_until(0);
         assert_eq!(caller.sources(), [AddressSource::Remembered]);
+        caller.dials[0].1.addresses.sort();
         assert_eq!(caller.dials[0].1.addresses, ["a", "b", "c"]);
     }
 }

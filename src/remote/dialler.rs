@@ -17,6 +17,7 @@ use super::dial_schedule::{AddressSource, Dial, DialId, DialSchedule, Failure, S
 use crate::client::ClientOptions;
 use crate::client::servers::{Demand, Dialled, Dialler};
 use crate::node::{Alarm, Clock};
+use crate::transport::links::network::connect_to_first;
 use crate::transport::links::{FIRST_LOOKUP_TIMEOUT, StreamNetwork};
 use crate::types::ZnodePath;
 
@@ -97,7 +98,7 @@ impl NetworkDialler {
     }
 
     fn start(&mut self, dial: Dial) {
-        let Dial { id, server: number, name, addresses, turn, source } = dial;
+        let Dial { id, server: number, name, addresses, source } = dial;
         if source == AddressSource::Remembered {
             tracing::debug!(server = name, ?addresses, "dialling the addresses of an earlier lookup");
         }
@@ -106,7 +107,7 @@ impl NetworkDialler {
             network: Arc::clone(&self.settings.network),
             protection: self.settings.protection.clone(),
             runtime: self.settings.runtime.clone(),
-            turn: turn.into(),
+            turn: 0.into(),
         });
         let task = self.settings.runtime.spawn(run_dial(Arc::clone(&server), addresses, source));
         self.dials.insert(id, RunningDial { number, server, task: AbortOnDropHandle::new(task) });
@@ -202,7 +203,8 @@ impl Dialler for NetworkDialler {
 /// Connects to one of the addresses, and exchanges the greeting.
 async fn run_dial(server: Arc<NetworkServer>, addresses: Vec<String>, source: AddressSource) -> DialResult {
     let started = Instant::now();
-    let stream = server.connect(addresses).await.map_err(|error| (Failure::NotConnected, error))?;
+    let connected = connect_to_first(&*server.network, addresses).await;
+    let stream = connected.map_err(|error| (Failure::NotConnected, server.unreachable(&error)))?;
     let handshake = async { Greeted::exchange(&*server, server.protect(stream).await?, source).await };
     handshake.await.map_err(|error| (Failure::Closed { after: started.elapsed() }, error))
 }

@@ -57,6 +57,14 @@ pub(crate) async fn connect_to_one(
     addresses.sort_unstable();
     let first = turn.checked_rem(addresses.len()).unwrap_or(0);
     addresses.rotate_left(first);
+    connect_to_first(network, addresses).await
+}
+
+/// Connects to the first of these resolved addresses that accepts.
+pub(crate) async fn connect_to_first(
+    network: &dyn StreamNetwork,
+    addresses: Vec<String>,
+) -> io::Result<Box<dyn Stream>> {
     let mut error = io::Error::new(io::ErrorKind::NotFound, "the name has no address");
     for address in addresses {
         match network.connect(&address).await {
