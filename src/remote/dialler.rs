@@ -19,6 +19,7 @@ use crate::client::servers::{Demand, Dialled, Dialler};
 use crate::node::{Alarm, Clock};
 use crate::transport::links::network::connect_to_first;
 use crate::transport::links::{FIRST_LOOKUP_TIMEOUT, StreamNetwork};
+use crate::transport::streams::each_address;
 use crate::types::ZnodePath;
 
 /// What a client needs to connect to its servers, apart from their addresses.
@@ -81,7 +82,8 @@ impl NetworkDialler {
         let limit = FIRST_LOOKUP_TIMEOUT.max(self.settings.options.session_timeout);
         let task = self.settings.runtime.spawn(async move {
             match timeout(limit, network.resolve(&wanted)).await {
-                Ok(found) => found.map_err(|error| error.to_string()),
+                Ok(Ok(found)) => Ok(found.into_iter().flat_map(each_address).collect()),
+                Ok(Err(error)) => Err(error.to_string()),
                 Err(_) => Err("the DNS lookup timed out".to_owned()),
             }
         });

@@ -174,8 +174,15 @@ pub(crate) fn name_of(resolved: &str) -> &str {
     resolved.split_once(" (").map_or(resolved, |(name, _)| name)
 }
 
+/// Splits a resolved address into one for each address that [`join_name`] has joined, for a caller that chooses among them.
+pub(crate) fn each_address(resolved: String) -> Vec<String> {
+    match split_name(&resolved) {
+        (name, found) if found.len() > 1 => found.chunks(1).flat_map(|one| join_name(name, one)).collect(),
+        _ => vec![resolved],
+    }
+}
+
 /// Reverses [`join_name`].
-#[cfg(feature = "http-no-provider")]
 pub(super) fn split_name(resolved: &str) -> (&str, Vec<String>) {
     let (name, found) = resolved.trim_end_matches(')').split_once(" (").unwrap_or((resolved, resolved));
     (name, found.split(", ").map(str::to_owned).collect())

@@ -1,6 +1,6 @@
 //! Remote workers that reach their servers through names and load balancers, while servers or the name service fail.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io;
 use std::net::SocketAddr;
 use std::path::Path;
@@ -22,6 +22,7 @@ use quorate::recipes::Lock;
 use quorate::remote::{ClientBuilder, ConnectError, worker_secret};
 use quorate::service::BoxError;
 use quorate::storage::fs::FileSystem;
+use quorate::transport::streams::Streams;
 use quorate::transport::tcp::TransportError;
 use quorate_sim::{Host, Latency, World, WorldConfig, check_with, net};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream, copy, copy_bidirectional, split};
@@ -228,6 +229,29 @@ fn client_whose_first_dial_is_answered_promptly_opens_one_connection() {
         let _client = client(&world, &routes, "app-0.app,app-1.app,app-2.app").await;
         world.sleep(seconds(12)).await;
         assert_eq!(routes.0.lock().connections, 1);
+    });
+}
+
+#[test]
+fn workers_over_http_spread_their_first_dials_over_the_addresses_of_a_name() {
+    check(0..1, async |world: World| {
+        let dialled = Arc::new(Mutex::new(BTreeSet::new()));
+        for name in SERVERS {
+            let dialled = Arc::clone(&dialled);
+            world.host(name, move |_| {
+                let dialled = Arc::clone(&dialled);
+                async move {
+                    let record = |_: &_| _ = dialled.lock().insert(name);
+                    let _unanswered: Vec<_> = net::listen(80)?.inspect(record).collect().await;
+                    Ok::<_, BoxError>(())
+                }
+            });
+        }
+        world.sleep(seconds(1)).await;
+        let worker = |_| Client::builder("app:80").streams(Streams::over_http("/quorum")).into_future();
+        let workers = join_all((0..30).map(worker));
+        on_host(&world, async { drop(timeout(Duration::from_millis(200), workers).await) }).await;
+        assert_eq!(*dialled.lock(), SERVERS.into());
     });
 }
 
