@@ -70,8 +70,8 @@ impl Client {
     /// # Errors
     ///
     /// Returns an error if `servers` is invalid, or if connecting fails permanently for every server, for example
-    /// because of an invalid certificate. An unreachable server counts as a temporary failure: the client logs a
-    /// warning and keeps trying.
+    /// because its certificate is not trusted or has a different name. If a server is unreachable, or its certificate has
+    /// expired or is not valid yet, the client logs a warning and keeps trying.
     pub async fn connect(servers: &str) -> Result<Self, ConnectError> {
         Self::connect_with(servers, ConnectOptions::new()?).await
     }

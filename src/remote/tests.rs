@@ -14,6 +14,7 @@ use crate::peer::{EnsembleError, MemberChange};
 use crate::remote::{
     ClientCertificates, ClientTls, ClientTlsConfig, ConnectError, ConnectOptions, RemoteClients,
 };
+use crate::transport::captured_log::CapturedLog;
 use crate::types::{
     AclEntry, CreateMode, ErrorCode, ExpectedVersion, Identity, Permissions, WatchEventKind, Write,
     digest_identity,
@@ -212,6 +213,39 @@ fn client_and_server_prove_their_identity_with_certificates() {
             std::fs::remove_file(file).unwrap();
         }
     });
+}
+
+#[tokio::test]
+async fn client_warns_once_of_an_expired_certificate_and_waits_for_its_renewal() {
+    let key = rcgen::KeyPair::generate().unwrap();
+    let valid_until = |year| {
+        let mut params = rcgen::CertificateParams::new(["127.0.0.1".to_owned()]).unwrap();
+        params.not_after = rcgen::date_time_ymd(year, 1, 1);
+        ClientTlsConfig {
+            chain: params.self_signed(&key).unwrap().pem().into(),
+            key: key.serialize_pem().into(),
+            client_authorities: None,
+            require_client_certificate: false,
+        }
+    };
+    let (log, ensemble) = (CapturedLog::start(), LocalEnsemble::start(1).unwrap());
+    let tls = Arc::new(ClientTls::new(&valid_until(2001)).unwrap());
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = listener.local_addr().unwrap().to_string();
+    tokio::spawn(RemoteClients::new(&ensemble.nodes()[0]).with_tls(Arc::clone(&tls)).accept(listener));
+    let authorities = std::env::temp_dir().join(format!("quorate-{}-renewed", std::process::id()));
+    std::fs::write(&authorities, valid_until(3000).chain).unwrap();
+    let certificates = Some(ClientCertificates { authorities: authorities.clone(), identity: None });
+    let options = ConnectOptions { certificates, ..ConnectOptions::new().unwrap() };
+
+    let mut connecting = Client::builder(address).options(options).into_future();
+    // A permanent failure is reported after three seconds.
+    let early = tokio::time::timeout(Duration::from_secs(5), &mut connecting).await;
+    assert!(early.is_err(), "{early:?}");
+    assert_eq!(log.warnings("a client cannot connect"), 1);
+    tls.replace(&valid_until(3000)).unwrap();
+    connecting.await.unwrap();
+    std::fs::remove_file(authorities).unwrap();
 }
 
 #[test]

@@ -1,13 +1,13 @@
-use std::fmt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::{fmt, io};
 
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
-use rustls::{ClientConfig, RootCertStore};
+use rustls::{CertificateError, ClientConfig, RootCertStore};
 use tokio_rustls::TlsConnector;
 
-use super::ConnectError;
+use super::error::{ConnectError, EXPIRED, NOT_VALID_YET};
 use crate::transport::links::frames::Stream;
 use crate::transport::links::{crypto_provider, describe};
 use crate::types::address::AddressParts;
@@ -32,7 +32,7 @@ impl ClientCertificates {
         let host = AddressParts::of(address).bare_host();
         let name = ServerName::try_from(host.to_owned()).map_err(|error| failed(error.to_string()))?;
         let connector = TlsConnector::from(Arc::new(self.config().map_err(failed)?));
-        let stream = connector.connect(name, stream).await.map_err(|error| failed(describe(&error)))?;
+        let stream = connector.connect(name, stream).await.map_err(|error| failed(reason_of(&error)))?;
         Ok(Box::new(stream))
     }
 
@@ -51,6 +51,16 @@ impl ClientCertificates {
         builder
             .with_client_auth_cert(certificates(chain)?, private)
             .map_err(|error| format!("{}: {error}", chain.display()))
+    }
+}
+
+/// Returns why a handshake failed. rustls puts the current time into two messages, so each attempt would be logged as a new failure.
+fn reason_of(error: &io::Error) -> String {
+    use rustls::Error::InvalidCertificate;
+    match error.get_ref().and_then(|inner| inner.downcast_ref()) {
+        Some(InvalidCertificate(CertificateError::ExpiredContext { .. })) => EXPIRED.to_owned(),
+        Some(InvalidCertificate(CertificateError::NotValidYetContext { .. })) => NOT_VALID_YET.to_owned(),
+        _ => describe(error),
     }
 }
 
