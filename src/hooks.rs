@@ -1,6 +1,7 @@
 //! Access to internals of the core, for quorate's other crates. Not part of the public API.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 
@@ -66,7 +67,7 @@ pub async fn free_bytes(node: &Node) -> Option<u64> {
     node.free_bytes().await
 }
 
-/// What a server knows about its disk and its certificates, for metrics.
+/// What a server knows about its disk, its certificates and its connections, for metrics.
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
 pub struct Resources {
@@ -74,11 +75,17 @@ pub struct Resources {
     pub disk_size: Option<u64>,
     /// `None` without certificates.
     pub certificates: Option<CertificateDates>,
+    /// How many connections of remote clients were closed because of a connection limit.
+    pub rejected_connections: u64,
 }
 
-/// Returns what a server knows about its disk and its certificates.
+/// Returns what a server knows about its disk, its certificates and its connections.
 pub async fn resources(node: &Node) -> Resources {
-    Resources { disk_size: node.disk_size().await, certificates: node.host_state().certificate_dates() }
+    Resources {
+        disk_size: node.disk_size().await,
+        certificates: node.host_state().certificate_dates(),
+        rejected_connections: node.host_state().rejected_connections.load(Ordering::Relaxed),
+    }
 }
 
 /// Returns how often something has happened to the shards of a server's own clients.

@@ -19,6 +19,8 @@ pub(crate) struct HostState {
     readiness: OnceLock<Readiness>,
     /// One for each `ShardEvent`.
     shard_events: [AtomicU64; 6],
+    /// How many connections of remote clients were closed because of a connection limit.
+    pub(crate) rejected_connections: AtomicU64,
     problems: Mutex<Vec<Weak<EnsembleProblem>>>,
     /// The dates of the certificates of each port, by the name of its peers.
     certificates: Mutex<BTreeMap<&'static str, CertificateDates>>,

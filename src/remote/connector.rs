@@ -133,7 +133,7 @@ impl Dial for NetworkServer {
     fn explain(&self, error: ConnectError) -> ConnectError {
         match (error, &self.protection) {
             (ConnectError::NotQuorate { server }, Protection::Secret(_)) => {
-                let reason = "it still waits for the other replicas, or runs an older release".to_owned();
+                let reason = "it still waits for the other replicas, or runs an older release, or has reached its connection limit".to_owned();
                 ConnectError::Unreachable { server, reason }
             }
             (error, _) => error,

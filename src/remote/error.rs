@@ -27,7 +27,8 @@ pub enum ConnectError {
     },
     /// The server uses another protocol, for example only ZooKeeper's.
     #[error(
-        "{server} is not a quorate server, or does not accept remote clients, or requires SASL, TLS or a secret; check the address and the port"
+        "{server} is not a quorate server, or does not accept remote clients, or requires SASL, TLS or a secret; check the address and the port, \
+         and whether the server has reached its connection limit"
     )]
     NotQuorate {
         /// The server.

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use futures::{FutureExt as _, StreamExt as _};
+use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::TcpListener;
 use tokio::task::{AbortHandle, JoinSet};
@@ -19,7 +20,7 @@ use super::unanswered::Unanswered;
 use super::{ClientTls, ServeError, receive_greeting};
 use crate::codec;
 use crate::load::limits::REMOTE_DECODING;
-use crate::node::{Deliveries, Delivery, Node, Requests};
+use crate::node::{Deliveries, Delivery, Node, OpenError, Requests};
 use crate::peer::{CloseReason, Connected, Reply, Request};
 use crate::transport::links::frames::{FrameReader, Stream};
 use crate::transport::links::{self, Incoming, LinkError};
@@ -56,6 +57,9 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(24 * 60 * 60);
 /// How long to wait after the system has failed to accept a connection, for example because no file descriptor is left.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
+/// The least time between two warnings of a full server. Each refused client retries about once a second.
+const WARNING_INTERVAL: Duration = Duration::from_secs(60);
+
 /// Serves clients in other processes.
 ///
 /// ```no_run
@@ -81,6 +85,8 @@ pub struct RemoteClients {
     /// request is decoded, and during the pause that follows. The pause is three times the decoding time, up to
     /// `LONGEST_PAUSE`. So these clients together use about a quarter of one thread for decoding.
     long_requests: tokio::sync::Mutex<()>,
+    /// When a refused connection was last logged.
+    warned_at: Mutex<Option<Instant>>,
 }
 
 impl RemoteClients {
@@ -88,7 +94,14 @@ impl RemoteClients {
     #[must_use]
     pub fn new(node: &Node) -> Self {
         let long_requests = tokio::sync::Mutex::default();
-        Self { node: node.clone(), connections: CONNECTIONS, tls: None, are_superusers: false, long_requests }
+        Self {
+            node: node.clone(),
+            connections: CONNECTIONS,
+            tls: None,
+            are_superusers: false,
+            long_requests,
+            warned_at: Mutex::default(),
+        }
     }
 
     /// Sets how many clients [`accept`](Self::accept) serves at once; 500 by default. Each client needs a file
@@ -138,13 +151,9 @@ impl RemoteClients {
                 .retain(|client| !client.has_session.load(Ordering::Relaxed) && !client.task.is_finished());
             while tasks.try_join_next().is_some() {}
             if tasks.len() >= service.connections {
-                match pending.pop_front() {
-                    Some(oldest) => oldest.task.abort(),
-                    None => {
-                        tracing::debug!(%address, "refused a client: too many connections");
-                        continue;
-                    }
-                }
+                service.record_rejection("`ServerBuilder::connections` or `RemoteClients::with_limit`");
+                let Some(oldest) = pending.pop_front() else { continue };
+                oldest.task.abort();
             }
             let has_session = Arc::new(AtomicBool::new(false));
             let (service, opened) = (Arc::clone(&service), Arc::clone(&has_session));
@@ -228,7 +237,11 @@ impl RemoteClients {
         // Replace the identities that the client claims with those that its connection proves.
         request.identities = identities;
         let last_seen = request.last_seen;
-        let Ok(connection) = self.node.open(request) else {
+        let connection = self.node.open(request);
+        if matches!(connection, Err(OpenError::Full)) {
+            self.record_rejection("`NodeConfig::connections`");
+        }
+        let Ok(connection) = connection else {
             write.write_all(&encode(&Delivery::Closed(CloseReason::NotServing))?).await?;
             return Ok(write.flush().await?);
         };
@@ -239,6 +252,20 @@ impl RemoteClients {
             biased;
             ended = self.receive(frames, requests, &unanswered) => ended,
             ended = send(write, deliveries, &unanswered, last_seen, opened, count) => ended,
+        }
+    }
+
+    /// Counts a connection that is closed because of the limit in `setting`, and warns of that from time to time.
+    fn record_rejection(&self, setting: &str) {
+        let rejected = self.node.host_state().rejected_connections.fetch_add(1, Ordering::Relaxed) + 1;
+        let mut warned_at = self.warned_at.lock();
+        if warned_at.is_none_or(|at| at.elapsed() >= WARNING_INTERVAL) {
+            *warned_at = Some(Instant::now());
+            tracing::warn!(
+                rejected,
+                "the server is refusing remote clients, because it has reached its connection limit; raise the limit with {setting}, \
+                 or add servers"
+            );
         }
     }
 

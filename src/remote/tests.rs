@@ -2,6 +2,7 @@
 
 use std::future::Future;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -334,4 +335,19 @@ fn client_waits_for_a_server_that_starts_later() {
         let _service = tokio::spawn(RemoteClients::new(&ensemble.nodes()[0]).accept(listener));
         connecting.await.unwrap().unwrap();
     });
+}
+
+#[tokio::test]
+async fn full_server_counts_the_clients_that_it_refuses_and_warns_once() {
+    let (log, ensemble) = (CapturedLog::start(), LocalEnsemble::start(1).unwrap());
+    let node = &ensemble.nodes()[0];
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = listener.local_addr().unwrap();
+    tokio::spawn(RemoteClients::new(node).with_limit(0).accept(listener));
+    for _ in 0..3 {
+        let mut refused = TcpStream::connect(address).await.unwrap();
+        assert_eq!(refused.read(&mut [0]).await.unwrap(), 0);
+    }
+    assert_eq!(node.host_state().rejected_connections.load(Ordering::Relaxed), 3);
+    assert_eq!(log.warnings("connection limit"), 1);
 }

@@ -28,7 +28,7 @@ from wire import Closed, Writer
 
 HOUR, DAY = 3_600, 86_400
 
-# An embedded server has no configured list, no limit of connections and no scheduled backups.
+# An embedded server has no configured list and no scheduled backups, and these services have no workers that could be refused.
 ONLY_FOR_BINARY = {"QuorateMembersDiffer", "QuorateConnectionsRejected", "QuorateBackupOld", "QuorateBackupFails"}
 
 # A scenario yields each recording with the alerts that must fire at its end, and what it has done. Without alerts, it must be quiet.

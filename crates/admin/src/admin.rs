@@ -91,6 +91,11 @@ impl AdminService {
             "Connections from clients",
             facts.status.clients as f64,
         ));
+        all.push(metrics::counter(
+            "connection_rejected",
+            "Connections rejected because of a connection limit",
+            facts.resources.rejected_connections,
+        ));
         Ok(metrics::text(&all))
     }
 
