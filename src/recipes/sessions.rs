@@ -19,6 +19,9 @@ pub(super) const REOPEN_DELAY: Duration = Duration::from_millis(100);
 /// notices the expiry first and returns, its result is discarded, even if it is `Ok`. So create a shutdown signal outside of `work`,
 /// and pass a clone of it to each session, for example a `CancellationToken`.
 ///
+/// Work that always blocks its thread until the session expires is therefore repeated indefinitely. Move the blocking part into
+/// `spawn_blocking`, or keep a completion flag outside of `work`.
+///
 /// A partitioned client learns of the expiry only when it reconnects, and `work` keeps running until then. So work under a lock must
 /// still stop at [`Guard::lost`](super::Guard::lost).
 ///
@@ -79,12 +82,17 @@ where
             Either::Right(_) => None,
         };
         // Even `Ok` may be due to the expiry, which ends every `while let` loop over a stream.
-        if let Some(result) = result
-            && client.state() != SessionState::Expired
-        {
-            return Ok((client, result));
+        match result {
+            Some(result) if client.state() != SessionState::Expired => return Ok((client, result)),
+            Some(Ok(_)) => tracing::warn!(
+                session = ?client.session_id(),
+                "the session has expired; restarting its work in a new session. The work returned `Ok` after the expiry, so that \
+                 result was discarded. If the work blocks its thread, move that part into `spawn_blocking`"
+            ),
+            _ => {
+                tracing::warn!(session = ?client.session_id(), "the session has expired; restarting its work in a new session")
+            }
         }
-        tracing::warn!(session = ?client.session_id(), "the session has expired; restarting its work in a new session");
     }
 }
 
