@@ -1,7 +1,6 @@
 //! Where a client finds the lines of contenders, and what it remembers of them between its calls.
 
 use std::collections::BTreeMap;
-use std::sync::OnceLock;
 
 use parking_lot::Mutex;
 use xxhash_rust::xxh3::xxh3_64;
@@ -22,23 +21,14 @@ const MAX_REMEMBERED: usize = 1_024;
 
 #[derive(Default)]
 pub(super) struct Lines {
-    chroot: OnceLock<ZnodePath>,
     /// For each line, its first contender, and since when this client has waited for that one.
     waits: Mutex<BTreeMap<ZnodePath, (ZnodePath, Time)>>,
 }
 
 impl Client {
-    /// Records the chroot of this client's connections.
-    #[cfg(feature = "tokio-no-provider")]
-    pub(crate) fn set_chroot(&self, root: &ZnodePath) {
-        if !root.is_root() {
-            self.handle.lines.chroot.get_or_init(|| root.clone());
-        }
-    }
-
     /// Returns the line of the node at `contended`. Its name is a hash, because everyone may read it.
     pub(crate) fn line_of(&self, contended: &ZnodePath) -> Result<ZnodePath, PathError> {
-        let (parent, whole_path) = match self.handle.lines.chroot.get() {
+        let (parent, whole_path) = match self.chroot() {
             None => (LINES, contended.to_string()),
             Some(root) if contended.is_root() => (LINES_IN_CHROOT, root.to_string()),
             Some(root) => (LINES_IN_CHROOT, format!("{root}{contended}")),

@@ -18,6 +18,7 @@
 
 mod background;
 mod call;
+mod chroot;
 mod commands;
 mod created;
 mod driver;
@@ -152,6 +153,7 @@ struct Handle {
     belongs_to_service: AtomicBool,
     turns: Turns,
     lines: Lines,
+    chroot: chroot::Chroot,
     lost_guards: LostGuards,
     spin_guard: Arc<SpinGuard>,
     observer: Observer,
@@ -220,6 +222,7 @@ impl Client {
             belongs_to_service: AtomicBool::new(false),
             turns: Turns::default(),
             lines: Lines::default(),
+            chroot: chroot::Chroot::default(),
             lost_guards: LostGuards::default(),
             spin_guard: Arc::default(),
             observer: driver.observer.clone(),
