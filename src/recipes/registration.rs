@@ -252,6 +252,9 @@ impl RegistrationState {
                 }
             }
             match self.create(client, found.value).await {
+                Err(error) if error.is(ErrorCode::NoNode) && found.value.is_none() => {
+                    client.wait_for_chroot().await
+                }
                 // The node has changed since it was read.
                 Err(error)
                     if matches!(

@@ -27,7 +27,7 @@ pub struct SharedValue {
 
 impl SharedValue {
     /// Creates a handle to the value at `path`. Does not contact the servers. The first update creates the node, and
-    /// creates missing parents as containers.
+    /// creates missing parents as containers. If the client's chroot is missing, it logs a warning and waits for it.
     ///
     /// # Errors
     ///
@@ -69,7 +69,7 @@ impl SharedValue {
                 line.join_and_wait().await;
                 continue;
             }
-            let written = match old {
+            let written = match &old {
                 Some(old) => self.client.compare_and_set(&self.path, &old.stat, &new).await,
                 None => {
                     self.client.create_with_containers(&self.path, new.as_ref(), CreateMode::PERSISTENT).await
@@ -80,6 +80,7 @@ impl SharedValue {
                     line.leave().await;
                     return Ok(Some(new));
                 }
+                Err((Some(ErrorCode::NoNode), _)) if old.is_none() => self.client.wait_for_chroot().await,
                 // Another client has changed the node since it was read. Try again.
                 Err((Some(ErrorCode::BadVersion | ErrorCode::NodeExists | ErrorCode::NoNode), _)) => {
                     line.join_and_wait().await

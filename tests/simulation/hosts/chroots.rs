@@ -6,7 +6,7 @@ use futures::FutureExt as _;
 use futures::future::try_join_all;
 use quorate::Client;
 use quorate::client::{WatchItem, WatchStream};
-use quorate::recipes::Counter;
+use quorate::recipes::{Counter, Registration};
 use quorate::service::BoxError;
 use quorate_sim::World;
 
@@ -64,5 +64,28 @@ fn create_with_parents_makes_a_missing_chroot() {
         };
         world.host("worker", main).exited().await;
         assert_eq!(store.client().await.get("/shop/orders/1").await.unwrap().bytes(), "tea");
+    });
+}
+
+#[test]
+fn recipes_wait_quietly_for_a_missing_chroot_and_continue_when_it_is_created() {
+    check(0..1, async |world: World| {
+        let store =
+            Replica::with(&world, "one.app", |builder| builder.voters(1).open_clients("0.0.0.0:2181"));
+        let admin = store.client().await;
+        let worker = world.host("worker", async |_| {
+            let (registration, driver) =
+                Registration::new(|| Client::connect("app:2181/shop"), "/tills/1", "")?;
+            tokio::spawn(driver);
+            assert_eq!(Counter::new(&Client::connect("app:2181/shop").await?, "/orders")?.add(1).await?, 1);
+            registration.registered().await?;
+            Ok::<_, BoxError>(())
+        });
+        world.sleep(seconds(2)).await;
+        let before = admin.create("/mark", "").await.unwrap().stat.czxid;
+        world.sleep(seconds(3)).await;
+        let after = admin.create("/shop", "").await.unwrap().stat.czxid;
+        assert_eq!(after.counter() - before.counter(), 1, "the recipes kept writing");
+        assert!(world.timeout(seconds(1), worker.exited()).await.is_some());
     });
 }
