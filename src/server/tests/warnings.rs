@@ -164,3 +164,19 @@ fn loops_around_a_stopped_node_yield() {
     assert!((0..64).any(|_| node.status().now_or_never().is_none()));
     assert!((0..64).any(|_| events.next().now_or_never().is_none()));
 }
+
+#[test]
+fn replica_that_a_serving_leader_cannot_reach_names_its_own_address() {
+    let (log, dir) = (CapturedLog::start(), Dir::new("blocked-port"));
+    let [leader, open] = [(); 2].map(|()| free_address());
+    // This port accepts connections, but never responds.
+    let port = TcpListener::bind("127.0.0.1:0").unwrap();
+    let blocked = port.local_addr().unwrap().to_string();
+    host().block_on(async {
+        let _leader = alone(&dir.0.join("1"), &leader).start().await.unwrap();
+        let builder = alone(&dir.0.join("2"), &leader).address(&blocked).listen(open.parse().unwrap());
+        let _replica = builder.own_thread(false).start().await.unwrap();
+        assert_logged(&log, 1, &format!("reach this replica at its `address` {blocked}"), pending::<()>())
+            .await;
+    });
+}

@@ -35,6 +35,8 @@ pub(super) enum Awaited {
     Admission(ClusterId, Addresses),
     /// A leader, for which the voters at these addresses are missing.
     Quorum(Addresses),
+    /// A connection or the data from a leader that is serving. This replica advertises this address.
+    Leader(String),
     /// A vote, or that the voters at these addresses serve.
     Readiness(Addresses),
 }
@@ -144,6 +146,12 @@ impl fmt::Display for Waiting {
                 write!(f, "a quorum, because the voters at {at} are not responding. Start them with their existing data directories. \
                            {IF_LOST}")
             }
+            Awaited::Leader(own) => write!(
+                f,
+                "the leader to connect to it and send it the data. The ensemble is serving, so check that the other replicas can reach \
+                 this replica at its `address` {}, and that its disk is working",
+                own.escape_debug()
+            ),
             Awaited::Readiness(at) if at.0.is_empty() => {
                 f.write_str("promotion to voter before it reports ready. Keep the other replicas running until then")
             }

@@ -164,6 +164,11 @@ impl<'a> Roster<'a> {
         self.others(Heard::AtAll).find(|row| self.is_leader(row))?.leading
     }
 
+    /// Returns whether a different replica has recently reported that it leads and is serving.
+    pub(super) fn hears_serving_leader(self) -> bool {
+        self.others(Heard::Recently).any(|row| row.is_serving && row.leading.is_some())
+    }
+
     pub(super) fn is_leader(self, row: &Row<'_>) -> bool {
         self.view().leader == Some(row.server)
     }
