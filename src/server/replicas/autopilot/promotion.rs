@@ -30,6 +30,10 @@ pub(super) enum Eligible {
 }
 
 impl Eligible {
+    const fn to_replace(voter: Intent) -> Self {
+        if voter.has_failed() { Self::Staying } else { Self::StayingOrFailed }
+    }
+
     pub(super) const fn includes(self, intent: Intent) -> bool {
         match self {
             Self::Staying => intent.stays(),
@@ -67,17 +71,12 @@ pub(super) fn is_expected(
 
 /// Returns whether this voter knows of any candidate, which may be too busy to answer now.
 ///
-/// `advertised` holds all observers that a leader has listed since this voter announced its stop, at `announced_at`.
+/// `advertised` holds the observers that a leader has listed since this voter announced its stop, at `announced_at`, and that
+/// have not [declined](has_declined).
 pub(super) fn is_known(roster: Roster<'_>, advertised: &BTreeSet<ServerId>, announced_at: Time) -> bool {
     let own = roster.own();
-    let eligible = if own.intent.has_failed() { Eligible::Staying } else { Eligible::StayingOrFailed };
-
-    // An announcement still holds after another process has taken over the address of its sender.
-    let has_declined = |server| {
-        roster.all_processes(Heard::AtAll).any(|row| row.server == server && !eligible.includes(row.intent))
-    };
+    let eligible = Eligible::to_replace(own.intent);
     let listed = advertised.iter().copied().filter(|server| !roster.is_voter(*server));
-    let listed = listed.filter(|server| !has_declined(*server));
 
     // An old report of a non-member proves nothing: the replica may have left since, and announced that only to an earlier leader.
     // One that has announced a failure has no such later announcement to make.
@@ -91,6 +90,13 @@ pub(super) fn is_known(roster: Roster<'_>, advertised: &BTreeSet<ServerId>, anno
 
     roster.replaces_voters()
         && listed.chain(reported.map(|row| row.server)).any(|server| server != own.server)
+}
+
+/// Returns whether `server` has announced an exit that rules it out as this voter's replacement. An announcement still holds after
+/// another process has taken over the address of its sender.
+pub(super) fn has_declined(roster: Roster<'_>, server: ServerId) -> bool {
+    let eligible = Eligible::to_replace(roster.own().intent);
+    roster.all_processes(Heard::AtAll).any(|row| row.server == server && !eligible.includes(row.intent))
 }
 
 /// Returns whether a candidate has answered since this time.

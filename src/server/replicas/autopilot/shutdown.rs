@@ -43,7 +43,8 @@ pub(super) struct Shutdown {
     timeout_at: Time,
     /// Whether a round has sent the announcement to all replicas.
     has_called_all: bool,
-    /// The observers that any leader has advertised since the announcement.
+    /// The observers that any leader has advertised since the announcement, except those that have exited or were removed. The
+    /// roster cannot tell that later, because it forgets old reports.
     advertised: BTreeSet<ServerId>,
     need: Need,
     removal: Removal,
@@ -168,9 +169,12 @@ impl Shutdown {
     }
 
     fn observe(&mut self, roster: Roster<'_>) {
+        // Only a server that is serving knows the current members.
+        self.advertised.retain(|server| roster.is_member(*server) || !roster.view().is_serving);
         if let Some(report) = self.leader(roster).and_then(|leader| leader.leading) {
             self.advertised.extend(&report.promotable);
         }
+        self.advertised.retain(|server| !promotion::has_declined(roster, *server));
         self.need = if !self.holds_quorum(roster) {
             Need::None
         } else if promotion::is_known(roster, &self.advertised, self.announced_at) {

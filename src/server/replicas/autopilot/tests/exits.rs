@@ -120,6 +120,21 @@ fn voter_waits_for_an_observer_that_only_the_leader_has_heard() {
 }
 
 #[test]
+fn voter_with_a_long_drain_does_not_wait_for_an_advertised_observer_that_has_gone() {
+    let exits = |scene: &mut Scene| scene.hear(&[4], Stop);
+    let is_removed = |scene: &mut Scene| scene.observe(|view| view.members = list("VVV"));
+    for goes in [exits, is_removed] {
+        let mut voter = Stopping::draining(Scene::new(2, "VVVo"), Departure::Stop);
+        voter.scene.hear_leader(|leader| leader.promotable = ids([4]));
+        assert_eq!(voter.verdict_after(0), Wait(OwnDrain));
+        goes(&mut voter.scene);
+        assert_eq!([0, 35_000].map(|millis| voter.verdict_after(millis)), [Wait(OwnDrain); 2]);
+        voter.finish_draining();
+        assert_eq!(voter.verdict_after(0), Exit);
+    }
+}
+
+#[test]
 fn failed_observer_may_replace_a_voter_that_stops_but_not_one_that_failed() {
     for (voter, observer, verdict) in [
         (Departure::Stop, Fail, Wait(Promotion)),
