@@ -239,7 +239,8 @@ impl ServerBuilder {
     /// All members are voters, except those that you pass to [`observers`](Self::observers). Failed servers are not replaced
     /// automatically.
     ///
-    /// These addresses are also passed to a custom [`transport`](Self::transport), unless they are empty or all the same.
+    /// These addresses are also passed to a custom [`transport`](Self::transport), unless they are empty or all the same. White
+    /// space around an address is ignored, except that a custom transport or `Streams::new` receives the address unchanged.
     #[doc(alias("initial_cluster", "static_membership", "peers", "myid"))]
     pub fn members(self, own: u64, members: impl IntoIterator<Item = (u64, impl Into<String>)>) -> Self {
         let members = members.into_iter().map(|(id, address)| (ServerId::new(id), address.into())).collect();

@@ -69,6 +69,15 @@ fn no_streams() -> Streams {
     })
 }
 
+#[tokio::test]
+async fn white_space_around_the_addresses_of_members_is_ignored() {
+    let (dir, list) = (Dir::new("spaces"), format!("{}, {}\r\n", free_address(), free_address()));
+    let start =
+        |id: u64| Server::builder(dir.0.join(id.to_string())).members(id, (1..).zip(list.split(','))).start();
+    let servers = try_join_all([1, 2].map(start)).await.unwrap();
+    servers[0].client().unwrap().with_timeout(Duration::from_secs(60)).put("/a", "").await.unwrap();
+}
+
 /// A server that was dropped stops in the background. Its owner may be removing the directory meanwhile.
 #[tokio::test]
 async fn stopping_server_creates_no_record_of_acknowledgements() {

@@ -81,7 +81,11 @@ impl Members {
                 None => Ok(Self::Config(Box::new(config.clone()))),
             };
         }
-        let Some((own, addresses)) = builder.members.clone() else { return Ok(Self::Seeds) };
+        let Some((own, mut addresses)) = builder.members.clone() else { return Ok(Self::Seeds) };
+        // To the application's own transport or streams, an address can be any text.
+        if builder.transport.is_none() && builder.streams.as_ref().is_none_or(|streams| streams.is_http) {
+            addresses.values_mut().for_each(|address| *address = address.trim().to_owned());
+        }
         let cluster = builder.cluster.unwrap_or(ClusterId::new(1));
         Ok(Self::List(MemberList { cluster, own, addresses, observers: builder.observers.clone() }))
     }
