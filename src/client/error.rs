@@ -36,7 +36,10 @@ pub enum ClientError {
     Closed,
     /// The client's driver was dropped, or its executor has stopped. Calls under way may or may not have been
     /// executed. The session expires by itself.
-    #[error("the client's driver was dropped; spawn it, and keep its executor running")]
+    #[error(
+        "the client's driver was dropped; spawn it, and keep its executor running. A client that was created inside `with_tokio` \
+         works only until that call returns"
+    )]
     Stopped,
     /// No answer arrived within the call's timeout. If the call was still waiting for space in the client's
     /// [window](super::ClientOptions::window), it is never sent. Otherwise it may still be executed. Other calls are not
@@ -54,7 +57,7 @@ pub enum ClientError {
     NoServers,
     /// There is no tokio runtime for the driver of a server's client, or for the tasks of shards. Nothing was started.
     #[error(
-        "there is no tokio runtime for the client; call this inside the future that you pass to `quorate::with_tokio`, or \
+        "there is no tokio runtime for the client; create and use it inside the future that you pass to `quorate::with_tokio`, or \
          create it with `Client::new`, and run its driver on your executor"
     )]
     NoRuntime,

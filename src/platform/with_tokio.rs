@@ -35,7 +35,7 @@ const END_LIMIT: Duration = Duration::from_secs(3);
 ///
 /// Inside `work`, [`Server`](crate::Server), [services](crate::service), shards, [`Client::connect`](crate::Client::connect) and
 /// [`shutdown_signal`](crate::service::shutdown_signal) work as they do under tokio. Call them inside the future, not before it.
-/// The clients that they return can be used from any task or thread.
+/// The clients that they return can be used from any task or thread, but only until `work` completes.
 ///
 /// ```no_run
 /// use quorate::Client;

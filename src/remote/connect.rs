@@ -46,8 +46,7 @@ impl ConnectOptions {
 }
 
 /// The remedy for a missing tokio runtime.
-const ON_OTHER_EXECUTORS: &str =
-    "on a different executor, call this inside the future that you pass to `quorate::with_tokio`";
+const ON_OTHER_EXECUTORS: &str = "on a different executor, connect and use the client inside the future that you pass to `quorate::with_tokio`";
 
 /// # Connecting from another process
 impl Client {

@@ -71,7 +71,7 @@ pub enum TransportError {
     /// The caller is not within a tokio runtime, or the runtime's I/O or time driver is disabled.
     #[error(
         "there is no tokio runtime with I/O and time enabled; build one with `enable_all`, and call this \
-         within it or after entering its handle. On a different executor, call this inside the future that you pass to \
+         within it or after entering its handle. On a different executor, run your whole program inside the future that you pass to \
          `quorate::with_tokio`"
     )]
     NoRuntime,
