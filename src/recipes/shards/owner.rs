@@ -14,9 +14,9 @@ use futures::{FutureExt as _, StreamExt as _};
 use super::super::guard::{HasNode, run_while_held, write_while_held};
 use super::super::place::{Place, retry_until_capacity, wait_until_deleted, within};
 use super::super::{Guard, RecipeError};
-use super::Shards;
 use super::member::{Notice, Signal};
 use super::target::Member;
+use super::{HAND_OVER_LIMIT, Shards};
 use crate::client::{Client, ClientError, Created, Multi, ShardEvent};
 use crate::types::{WriteResult, Zxid};
 
@@ -125,7 +125,9 @@ impl Shards {
         left: impl Future<Output = ()>,
         work: &impl Fn(Shard) -> F,
     ) -> Result<(), RecipeError> {
-        let mut left = pin!(left.fuse());
+        let (mut left, clock) = (left.shared(), self.client.clock());
+        let mut plan_overdue =
+            pin!(left.clone().then(|()| clock.sleep_until(clock.now().time + HAND_OVER_LIMIT)));
         let (mut wanted, mut owners, mut has_left) = (BTreeMap::new(), FuturesUnordered::new(), false);
         while !(has_left && owners.is_empty()) {
             let shards = futures::select_biased! {
@@ -133,6 +135,8 @@ impl Shards {
                     has_left = true;
                     continue;
                 }
+                // The planner may be dead while its session still lives. Open requests and the work then share the grace.
+                () = plan_overdue => Default::default(),
                 notice = notices.next().fuse() => match notice {
                     Some(Notice::Plan(shards, _seen)) => shards,
                     Some(Notice::Failed(error)) => return Err(error),

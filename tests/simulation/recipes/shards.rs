@@ -8,6 +8,7 @@ use std::time::Duration;
 use futures::channel::oneshot;
 use futures::{FutureExt as _, future};
 
+use quorate::client::ClientOptions;
 use quorate::recipes::{RecipeError, Shard, Shards, across_sessions};
 use quorate::{ExpectedVersion, SeededRng, Zxid};
 use quorate_sim::{JoinHandle, Process, World};
@@ -278,5 +279,27 @@ fn small_sets_of_a_member_that_leaves_spread_over_the_others() {
         clients[0].close().await.unwrap();
         world.sleep(TIMEOUT).await;
         assert_eq!(working.lock().unwrap().len(), 4);
+    });
+}
+
+#[test]
+fn stopping_member_gets_its_grace_although_the_planner_has_just_died() {
+    check(FEW_SEEDS, async |world: World| {
+        let (planner, client) = (world.process(), world.client());
+        let patient =
+            ClientOptions { session_timeout: Duration::from_secs(30), ..ClientOptions::new([1; 32]) };
+        let first = Shards::new(&planner.client_with(patient), "/shards", COUNT).unwrap();
+        planner.spawn(async move { first.serve("first", |_| pending()).await });
+        world.sleep(Duration::from_secs(5)).await;
+
+        client.create("/saved", "").await.unwrap();
+        let save = |shard: Shard| async move {
+            shard.moving().await;
+            shard.write(|multi| multi.put(format!("/saved/{}", shard.number()), "")).await.unwrap();
+        };
+        let second = Shards::new(&client, "/shards", COUNT).unwrap().grace(Duration::from_secs(1));
+        let stop = world.sleep(Duration::from_secs(5)).map(|()| planner.kill());
+        second.serve_until("second", stop, save).await.unwrap();
+        assert_eq!(client.children("/saved").await.unwrap().names.len(), COUNT as usize / 2);
     });
 }
