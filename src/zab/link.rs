@@ -19,7 +19,7 @@ mod tests;
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use crate::types::Time;
+use crate::types::{ServerId, Time};
 
 use super::message::{Body, LinkId, ZabMessage};
 use super::purpose::{Purpose, UNNUMBERED};
@@ -276,6 +276,14 @@ impl LinkEnd {
     /// Returns whether this end waits for a missing message.
     pub(super) fn has_gap(&self) -> bool {
         self.incoming.last_known() > self.received()
+    }
+
+    /// Returns the successor in a `HandOver` that is held behind a missing message.
+    pub(super) fn held_successor(&self) -> Option<ServerId> {
+        match self.incoming.last_held()? {
+            Body::HandOver { successor } => Some(*successor),
+            _ => None,
+        }
     }
 
     /// Returns whether a message in flight was asked for again.

@@ -117,7 +117,12 @@ impl Learner {
         };
         let body = match link.receive(core.now, sequence, body, |message| core.send(from, message)) {
             Ok(Some(body)) => body,
-            Ok(None) => return Ok(()),
+            Ok(None) => {
+                if link.held_successor().is_some() {
+                    self.deadlines.record_heard(core.now);
+                }
+                return Ok(());
+            }
             Err(broken) => {
                 let reason = match broken {
                     Broken::Incoming => "a message of the leader is missing",
@@ -245,8 +250,10 @@ impl Learner {
     }
 
     pub(super) fn handle_timeout(&mut self, core: &mut Core) -> Result<(), StepDownReason> {
-        if self.deadlines.of_silence(core, &self.state) <= core.now {
-            return Err(StepDownReason::LeaderSilent);
+        if self.silence_deadline(core) <= core.now {
+            let Some(successor) = self.held_successor() else { return Err(StepDownReason::LeaderSilent) };
+            core.successor = Some(successor);
+            return Err(StepDownReason::HandedOver(successor));
         }
         if self.state.phase == LearnerPhase::Joining {
             if self.deadlines.retry_at() <= core.now {
@@ -261,7 +268,7 @@ impl Learner {
     }
 
     pub(super) fn poll_timeout(&self, core: &Core) -> Time {
-        let silence_deadline = self.deadlines.of_silence(core, &self.state);
+        let silence_deadline = self.silence_deadline(core);
         if self.state.phase == LearnerPhase::Joining {
             return silence_deadline.min(self.deadlines.retry_at());
         }
@@ -269,6 +276,20 @@ impl Learner {
             .into_iter()
             .flatten()
             .fold(silence_deadline, Time::min)
+    }
+
+    /// Returns when to give up on a silent leader. One that has sent `HandOver` retransmits nothing, so the messages before it
+    /// get only the time by which a link lets small frames arrive out of order. Going on without them is safe, because
+    /// discovery still compares the histories.
+    fn silence_deadline(&self, core: &Core) -> Time {
+        match self.held_successor() {
+            Some(_) => self.deadlines.heard() + core.config.heartbeat,
+            None => self.deadlines.of_silence(core, &self.state),
+        }
+    }
+
+    fn held_successor(&self) -> Option<ServerId> {
+        self.link.as_ref()?.held_successor()
     }
 
     /// Processes all inputs since the last call, and produces the outputs that follow.

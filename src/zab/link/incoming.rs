@@ -94,6 +94,11 @@ impl Incoming {
         Some(body)
     }
 
+    /// Returns the last message that is known to be sent, if it is held.
+    pub(super) fn last_held(&self) -> Option<&Body> {
+        self.slots.back()?.as_ref().map(|(body, _)| body)
+    }
+
     pub(super) fn record_mark(&mut self, mark: u64) {
         self.mark = self.mark.max(mark);
     }

@@ -414,6 +414,22 @@ fn hand_over_that_arrives_before_the_last_proposal_waits_for_it() {
 }
 
 #[test]
+fn hand_over_behind_a_lost_proposal_takes_effect_before_the_sync_timeout() {
+    let mut net = Net::new(3, 0, 13);
+    net.form(3, &[1, 2]);
+    net.propose(3, 1);
+    let now = net.now;
+    let successor = net.zab(3).hand_over(now).unwrap();
+    net.drain(3);
+    let hand_over = net.hold_messages(3, 1).into_iter().last().unwrap();
+    net.zab(1).handle_message(now, sid(3), hand_over);
+    net.drain(1);
+    assert_eq!(net.server(1).ended, []);
+    net.run(Duration::from_millis(300));
+    assert_eq!(net.server(1).ended, [StepDownReason::HandedOver(successor)]);
+}
+
+#[test]
 fn heartbeats_reveal_a_lost_last_message() {
     let mut net = Net::new(3, 0, 14);
     net.form(1, &[2, 3]);
