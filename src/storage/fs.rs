@@ -183,17 +183,20 @@ impl FileSystem for OsFileSystem {
 
     fn lock(&self, name: &str) -> io::Result<Box<dyn DirLock>> {
         let path = self.dir.join(name);
-        let file =
-            match fs::OpenOptions::new().read(true).write(true).create(true).truncate(false).open(&path) {
-                // The lock is still needed, because a server may be using the directory through a writable mount.
-                Err(error)
-                    if !self.is_writable && matches!(error.kind(), ReadOnlyFilesystem | PermissionDenied) =>
-                {
-                    fs::File::open(&path).map_err(|_| error)?
-                }
-                opened => opened?,
-            };
-        match file.try_lock() {
+        let opened = fs::OpenOptions::new().read(true).write(true).create(true).truncate(false).open(&path);
+        let (locked, file) = match opened {
+            Ok(file) => (file.try_lock(), file),
+            // The lock is still needed, because a server may be using the directory through a writable mount. NFS grants
+            // only a shared lock on a file that is not open for writing; see flock(2).
+            Err(error)
+                if !self.is_writable && matches!(error.kind(), ReadOnlyFilesystem | PermissionDenied) =>
+            {
+                let file = fs::File::open(&path).map_err(|_| error)?;
+                (file.try_lock_shared(), file)
+            }
+            Err(error) => return Err(error),
+        };
+        match locked {
             Ok(()) => Ok(Box::new(OsLock(file))),
             Err(fs::TryLockError::WouldBlock) => Err(io::ErrorKind::WouldBlock.into()),
             Err(fs::TryLockError::Error(error)) => Err(error),
