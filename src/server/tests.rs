@@ -1,6 +1,7 @@
 //! Servers with real files and ports. `tests/simulation/hosts` has the tests of several replicas under faults.
 
 mod certificates;
+#[cfg(feature = "http-no-provider")]
 mod hung_host;
 mod own_thread;
 mod pairs;

@@ -42,6 +42,7 @@ fn replicas_with_seeds_and_a_secret_need_no_tokio_runtime() {
     servers.into_iter().for_each(|server| block_on(server.stop()));
 }
 
+#[cfg(feature = "http-no-provider")]
 #[test]
 fn quorum_in_an_http_port_commits_while_the_host_stands_still() {
     let (dir, host, addresses) = (Dir::new("http-thread"), host(), [(); 2].map(|()| free_address()));
