@@ -274,3 +274,17 @@ impl Servers {
         self.world.inner().checker().handle_event(self.world.now(), server, &ServerEvent::Damaged);
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn ended_world_has_no_tasks_that_keep_it_in_memory() {
+        let world = World::with(1, WorldConfig::without_servers());
+        let story = async { Servers::new(&world, (3, 0)).run(LinkFaults::default(), Duration::ZERO).await };
+        world.run(story).unwrap().unwrap();
+        world.end();
+        assert_eq!(world.inner().executor().actors(), []);
+    }
+}

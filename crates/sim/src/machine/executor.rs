@@ -125,6 +125,11 @@ impl Executor {
         drop(tasks);
     }
 
+    /// Returns the actors that have not been killed.
+    pub(crate) fn actors(&self) -> Vec<Actor> {
+        self.lock().actors.keys().copied().collect()
+    }
+
     /// Pauses the tasks of `actor`, like `SIGSTOP`. Time continues, and wakes take effect after [`resume`](Self::resume).
     pub fn pause(&self, actor: Actor) {
         self.lock().actors.entry(actor).or_default().paused = true;

@@ -363,8 +363,11 @@ impl World {
         for number in processes {
             self.inner.executor.kill(Actor::Client(number));
         }
-        for server in self.servers() {
-            self.inner.executor.kill(Actor::Server(server.id()));
+        // This includes the servers of a bare `Consensus`, which the world does not list.
+        for server in
+            self.inner.executor.actors().into_iter().filter(|actor| matches!(actor, Actor::Server(_)))
+        {
+            self.inner.executor.kill(server);
         }
         self.inner.executor.kill(Actor::World);
         self.inner.executor.clear_timers();
