@@ -16,6 +16,7 @@ use crate::backup::import;
 use crate::config::{ClientTlsSettings, Parsed, ServerPlan, ServerSettings, Store, Stores};
 use crate::console;
 use crate::error::RunError;
+use crate::run::check_own_name;
 use crate::security::stores::{Pem, read_authorities};
 use crate::security::{login, trial};
 use crate::setup::{self, Setup};
@@ -127,6 +128,11 @@ impl Report {
                 .filter(|file| file.exists())
                 .iter()
                 .for_each(|file| self.has_read(file));
+            if let Some(peers) = &plan.peers
+                && let Some(warning) = check_own_name(peers).await
+            {
+                self.note(warning);
+            }
             self.check_peers(&plan, peer_pem).await;
             settings.clients = plan.clients;
         }

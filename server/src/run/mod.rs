@@ -26,7 +26,7 @@ use crate::setup::Setup;
 
 pub(crate) use clients::hold_client_ports;
 pub use logging::LogFormat;
-pub(crate) use peers::security as peer_security;
+pub(crate) use peers::{check_own_name, security as peer_security};
 pub use server::RunningServer;
 
 pub use crate::data_dir::{Holder, PidFile, find_holder};

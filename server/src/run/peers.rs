@@ -1,13 +1,15 @@
 use std::io;
-use std::net::{IpAddr, Ipv6Addr, SocketAddr, TcpListener};
+use std::net::{IpAddr, Ipv6Addr, SocketAddr, TcpListener, ToSocketAddrs as _};
 use std::sync::Arc;
 use std::time::Duration;
 
+use quorate::hooks::AddressParts;
 use quorate::node::NodeConfig;
 use quorate::transport::tcp::{Security, TcpConfig, TcpTransport, TransportError};
 use quorate::transport::{Hub, Transport};
 use tokio::runtime::Handle;
-use tokio::time::sleep;
+use tokio::sync::oneshot;
+use tokio::time::{sleep, timeout};
 
 use super::certificates::Certificates;
 use super::sockets::bind_dual_stack;
@@ -34,6 +36,9 @@ pub(super) async fn open(
     let (cluster, server) = (node.peer.cluster, node.peer.server);
     let Some(plan) = plan else { return Ok(Arc::new(Hub::new(cluster).join(server))) };
     let listen = own_address(&plan.listen).await;
+    if let Some(warning) = loopback_warning(plan, listen) {
+        tracing::warn!("{warning}");
+    }
     let is_dual_stack = listen.is_ipv6() && plan.listen.host == "0.0.0.0";
     let _guard = thread.enter();
     let config_with = |security| TcpConfig::new(cluster, server, listen, plan.addresses.clone(), security);
@@ -81,7 +86,6 @@ pub(crate) fn security(plan: &PeerPlan, stores: Option<&Stores>) -> Result<Secur
 
 /// Returns the address to listen at. Waits until a name resolves to this machine: a new pod's name does that only after a while.
 async fn own_address(HostPort { host, port }: &HostPort) -> SocketAddr {
-    let is_own = |ip| TcpListener::bind((ip, 0)).is_ok();
     match host.parse::<IpAddr>() {
         // As in Java, the wildcard of IPv4 includes IPv6.
         Ok(ip) if ip.is_unspecified() && is_own(Ipv6Addr::UNSPECIFIED.into()) => {
@@ -104,5 +108,65 @@ async fn own_address(HostPort { host, port }: &HostPort) -> SocketAddr {
         }
         attempts += 1;
         sleep(LOOKUP_INTERVAL).await;
+    }
+}
+
+fn is_own(ip: IpAddr) -> bool {
+    TcpListener::bind((ip, 0)).is_ok()
+}
+
+/// Returns the warning about its address that the server would log at startup. Does not wait for a slow name service.
+pub(crate) async fn check_own_name(plan: &PeerPlan) -> Option<String> {
+    let (name, (sender, found)) = ((plan.listen.host.clone(), plan.listen.port), oneshot::channel());
+    // Unlike tokio's own lookup, a detached thread does not delay the exit.
+    std::thread::Builder::new().spawn(move || drop(sender.send(name.to_socket_addrs()))).ok()?;
+    let Ok(Ok(Ok(mut found))) = timeout(LOOKUP_INTERVAL, found).await else { return None };
+    loopback_warning(plan, found.find(|address| is_own(address.ip()))?)
+}
+
+/// Returns a warning if the server's name resolves to a loopback address, although other servers seem to be on other machines.
+/// Debian and Ubuntu give a machine's own name the address 127.0.1.1.
+fn loopback_warning(plan: &PeerPlan, listen: SocketAddr) -> Option<String> {
+    let own = plan.listen.host.as_str();
+    let is_local = |host: &str| host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
+    let mut hosts = plan.addresses.values().map(|address| AddressParts::of(address).bare_host());
+    let is_hidden =
+        listen.ip().is_loopback() && !is_local(own) && hosts.any(|host| host != own && !is_local(host));
+    is_hidden.then(|| {
+        format!(
+            "this server listens for the other servers only at {listen}, because its name {own:?} resolves to that loopback address. \
+             If they run on other machines, correct /etc/hosts, or write quorumListenOnAllIPs=true"
+        )
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate::ServerId;
+
+    use super::*;
+
+    #[test]
+    fn own_name_on_loopback_is_reported_only_if_other_servers_may_be_elsewhere() {
+        for (own, listen, other, is_reported) in [
+            ("zk1", "127.0.1.1:2888", "zk2:2888", true),
+            ("zk1", "[::1]:2888", "192.0.2.2:2888", true),
+            ("zk1", "192.0.2.1:2888", "zk2:2888", false),
+            ("zk1", "127.0.1.1:2888", "zk1:2889", false),
+            ("zk1", "127.0.1.1:2888", "[::1]:2889", false),
+            ("localhost", "127.0.0.1:2888", "zk2:2888", false),
+        ] {
+            let plan = PeerPlan {
+                listen: HostPort::new(own, 2888),
+                addresses: [(ServerId::new(2), other.to_owned())].into(),
+                security: PlannedSecurity::TrustedNetwork,
+            };
+            let warning = loopback_warning(&plan, listen.parse().unwrap());
+            assert_eq!(
+                warning.is_some_and(|text| text.contains(listen)),
+                is_reported,
+                "{own} beside {other}"
+            );
+        }
     }
 }
