@@ -43,6 +43,8 @@ spec:
             - {name: ZOO_MY_ID, value: hostname}
             - name: ZOO_SERVERS
               value: | {{- include "quorate.servers" (list . .Values.replicas) | trim | nindent 16 }}
+            # On an IPv6 pod, the port for metrics and probes listens at this address instead of 0.0.0.0.
+            - {name: QUORATE_POD_IP, valueFrom: {fieldRef: {fieldPath: status.podIP}}}
             - name: QUORATE_PAUSED
               valueFrom:
                 configMapKeyRef: {name: {{ .Release.Name }}-state, key: paused}

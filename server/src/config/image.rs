@@ -1,5 +1,7 @@
 //! Makes a configuration from the variables of ZooKeeper's official image.
 
+use std::net::Ipv6Addr;
+
 use super::{InvalidConfig, Problem, ServerSettings};
 
 /// The first line of a written configuration. A file without it was mounted by the operator, and is used as it is.
@@ -42,6 +44,12 @@ pub(crate) fn configuration(variable: impl Fn(&str) -> Option<String>) -> String
         || !servers.is_empty() && is_extra("secureClientPort");
     if !has_port {
         text += "clientPort=2181\n";
+    }
+    // The chart passes the address that Kubernetes probes. An IPv4 pod keeps the default, which also serves `kubectl port-forward`.
+    if let Some(Ok(ip)) = variable("QUORATE_POD_IP").map(|ip| ip.parse::<Ipv6Addr>())
+        && !is_extra("metricsProvider.httpHost")
+    {
+        text += &format!("metricsProvider.httpHost={ip}\n");
     }
     servers.split_whitespace().chain(extra.split_whitespace()).fold(text, |text, line| text + line + "\n")
 }
@@ -124,6 +132,23 @@ mod tests {
                 given.iter().find(|(key, _)| *key == name).map(|(_, value)| (*value).to_owned())
             });
             assert_eq!(text.contains("\nclientPort=2181\n"), has_plain, "{text}");
+        }
+    }
+
+    #[test]
+    fn metrics_move_to_the_address_of_an_ipv6_pod_unless_their_host_is_set() {
+        for (ip, extra, hosts) in [
+            ("fd00::7", "", &["fd00::7"][..]),
+            ("10.0.0.7", "", &[]),
+            ("fd00::7", "metricsProvider.httpHost=::", &["::"]),
+        ] {
+            let text = configuration(|name| match name {
+                "QUORATE_POD_IP" => Some(ip.to_owned()),
+                "ZOO_CFG_EXTRA" => Some(extra.to_owned()),
+                _ => None,
+            });
+            let found = text.lines().filter_map(|line| line.strip_prefix("metricsProvider.httpHost="));
+            assert_eq!(Vec::from_iter(found), hosts);
         }
     }
 }
