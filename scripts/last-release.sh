@@ -11,10 +11,7 @@ cd "$(dirname "$0")/.."
 source scripts/releases.sh
 
 # Each test has its reason in a comment above it.
-excused=(
-    # It compares the metrics with the manual of the release, so it fails for every new metric.
-    reference::every_metric_is_listed_with_its_type_and_meaning
-)
+excused=()
 
 programs=(tests/{library,simulation} benches/trio crates/admin/tests server/tests examples docs README.md PACKAGE.md)
 tree=target/last-release
@@ -25,6 +22,11 @@ mkdir -p $tree/target
 git ls-files -z --cached --others --exclude-standard | tar -c --null -T - | tar -x -C $tree
 [ ! -d target/debug ] || tar -c --format pax --exclude incremental target/debug | tar -x -C $tree
 git archive "$last_release" "${programs[@]}" | tar -x -m --exclude Cargo.toml -C $tree
+
+# A test compares the metrics with the release's manual. That gains the rows of new metrics, so only a removal or a change fails.
+metrics=docs/reference/metrics.md
+added=$(awk -F ' [|] ' '$2 ~ /^(counter|gauge|histogram|summary)$/ && !seen[$1]++ && NR > FNR' $tree/$metrics $metrics)
+printf '\n| metric | type | meaning |\n|---|---|---|\n%s\n' "$added" >>$tree/$metrics
 
 # The examples in the release's API docs join those of its manual.
 git grep -lE '^ *//[/!] ```' "$last_release" -- src 'crates/*/src/*' server/src | while read -r file; do
