@@ -58,12 +58,11 @@ impl ReferenceHistory {
         };
         match self.at(zxid).filter(|entry| !entry.repeated).map(|entry| &entry.txn) {
             Some(Txn::Refused(refusal)) => Ok(refusal.code == failure),
-            // A leader of an earlier release ignores `CreatedAt`.
-            Some(_) if failure != ErrorCode::NoNode => Err((
+            Some(_) => Err((
                 "VersionHolds",
                 format!("{write:?} was executed at {zxid}, although {conditions:?} did not hold"),
             )),
-            _ => Ok(false),
+            None => Ok(false),
         }
     }
 
