@@ -14,6 +14,12 @@ pub(super) const LEASE: Duration = Duration::from_secs(8);
 /// The total outage within one lease that a worker must survive: a quarter of the session timeout.
 const TOLERATED: Duration = Duration::from_millis(2_500);
 
+/// How much of its lease is left when a worker notices that its server has gone silent.
+const LEFT_AFTER_SILENCE: Duration = Duration::from_millis(2_700);
+
+/// The round trips of a reconnect: TCP, an HTTP upgrade, TLS, the greeting and the session request.
+const RECONNECT_TRIPS: u32 = 5;
+
 /// The time between two observations of a worker.
 pub(super) const SAMPLE_PERIOD: Duration = Duration::from_millis(25);
 
@@ -45,9 +51,12 @@ impl Outages {
         SAMPLE_PERIOD * self.0.len() as u32
     }
 
-    /// Returns the obstacle that lasted longest, if all of them together excuse the loss of a lock.
-    pub(super) fn excuse(&self) -> Option<Obstacle> {
-        if self.total() <= TOLERATED {
+    /// Returns the obstacle that lasted longest, if all of them together excuse the loss of a lock `now`. A slightly shorter
+    /// outage does so too if it follows a silent server, and leaves a distant worker no time to reconnect.
+    pub(super) fn excuse(&self, now: Time, round_trip: Duration) -> Option<Obstacle> {
+        let last_samples = self.0.iter().filter(|(at, _)| now.since(*at) <= LEFT_AFTER_SILENCE).count();
+        let needed = SAMPLE_PERIOD * last_samples as u32 + round_trip * RECONNECT_TRIPS;
+        if self.total() <= TOLERATED && needed <= LEFT_AFTER_SILENCE {
             return None;
         }
         let samples = |obstacle: &Obstacle| self.0.iter().filter(|(_, seen)| seen == obstacle).count();
@@ -59,8 +68,12 @@ impl Outages {
 mod tests {
     use super::*;
 
-    /// Returns the excuse after these phases, each with its length in milliseconds.
     fn excuse_after(phases: &[(u64, Option<Obstacle>)]) -> Option<Obstacle> {
+        excuse_at_distance(100, phases)
+    }
+
+    /// Returns the excuse after these phases. Their lengths and the round trip are milliseconds.
+    fn excuse_at_distance(round_trip: u64, phases: &[(u64, Option<Obstacle>)]) -> Option<Obstacle> {
         let (mut outages, mut now) = (Outages::default(), Time::ZERO);
         for (millis, obstacle) in phases {
             let end = now + Duration::from_millis(*millis);
@@ -69,7 +82,7 @@ mod tests {
                 now += SAMPLE_PERIOD;
             }
         }
-        outages.excuse()
+        outages.excuse(now, Duration::from_millis(round_trip))
     }
 
     #[test]
@@ -80,5 +93,13 @@ mod tests {
         assert_eq!(excuse_after(&[(2_600, quorum), (1_000, None)]), quorum);
         assert_eq!(excuse_after(&[(2_000, address), (1_000, None), (1_000, quorum)]), address);
         assert_eq!(excuse_after(&[(20_000, quorum), (5_500, None)]), None);
+    }
+
+    #[test]
+    fn shorter_outage_at_the_end_of_the_lease_excuses_only_a_distant_worker() {
+        let quorum = Some(Obstacle::NoQuorum);
+        assert_eq!(excuse_at_distance(100, &[(2_375, quorum), (200, None)]), quorum);
+        assert_eq!(excuse_at_distance(20, &[(2_375, quorum), (200, None)]), None);
+        assert_eq!(excuse_at_distance(100, &[(2_200, quorum), (200, None)]), None);
     }
 }

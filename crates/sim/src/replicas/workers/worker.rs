@@ -76,7 +76,7 @@ impl Worker {
     pub(super) fn judge(&self, loss: Loss) {
         let (total, excuse) = {
             let outages = self.outages.lock();
-            (outages.total(), outages.excuse())
+            (outages.total(), outages.excuse(self.service.world.now(), self.profile.round_trip))
         };
         self.note(|| format!("loses its lock after outages of {total:?}: {excuse:?}"));
         match (loss, excuse) {
