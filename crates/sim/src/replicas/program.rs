@@ -101,11 +101,21 @@ impl Program {
 
     async fn run(self, ip: IpAddr) {
         let Some(mut orders) = self.with(|replica| replica.process.inbox.take()) else { return };
+        let builder = self.builder(ip);
+        #[cfg(feature = "axum-no-provider")]
+        let builder = if self.service.setup.is_web_service {
+            match crate::deployment::serve_http(PORT) {
+                Ok(streams) => builder.streams(streams),
+                Err(error) => return self.stopped(&error),
+            }
+        } else {
+            builder
+        };
         if self.service.setup.is_whole {
-            return self.run_whole(ip, orders).await;
+            return self.run_whole(ip, builder, orders).await;
         }
         let ended = orders.by_ref().any(|order| ready(matches!(order, Order::Stop | Order::Leave)));
-        let server = match select(pin!(self.builder(ip).start()), ended).await {
+        let server = match select(pin!(builder.start()), ended).await {
             Either::Left((Ok(server), _)) => server,
             Either::Left((Err(StartError::Replica(error)), _)) => return self.refused(&error),
             Either::Left((Err(error), _)) => return self.stopped(&error),

@@ -11,7 +11,7 @@ use futures::future::{Either, join, select};
 
 use quorate::recipes::{Leadership, Router, Shard, Shards, Term};
 use quorate::service::{BoxError, ServiceError, ServiceHandle, SessionScope};
-use quorate::{StartError, StopReason};
+use quorate::{ServerBuilder, StartError, StopReason};
 
 use super::super::clients::{self, Clients, LOCK};
 use super::super::draws::{millis, seconds, up_to};
@@ -25,7 +25,16 @@ use crate::checks::Asked;
 use crate::deployment::Deployment as _;
 
 impl Program {
-    pub(super) async fn run_whole(self, ip: IpAddr, mut orders: UnboundedReceiver<Order>) {
+    #[cfg_attr(
+        not(feature = "axum-no-provider"),
+        expect(unused_variables, reason = "only uploads need the address")
+    )]
+    pub(super) async fn run_whole(
+        self,
+        ip: IpAddr,
+        builder: ServerBuilder,
+        mut orders: UnboundedReceiver<Order>,
+    ) {
         let (service, index) = (&self.service, self.index);
         let handle =
             self.with(|it| it.process.handle.clone()).with_drain(service.setup.drain_pause, seconds(3));
@@ -42,16 +51,6 @@ impl Program {
                 }
                 service.world.sleep(service.setup.probe_period).await;
             }
-        };
-        let builder = self.builder(ip);
-        #[cfg(feature = "axum-no-provider")]
-        let builder = if service.setup.is_web_service {
-            match crate::deployment::serve_http(super::PORT) {
-                Ok(streams) => builder.streams(streams),
-                Err(error) => return self.stopped(&error),
-            }
-        } else {
-            builder
         };
         #[cfg(feature = "axum-no-provider")]
         if service.setup.extra == Some(Extra::Drains)
