@@ -21,6 +21,7 @@ use quorate::{Node, ReplicaError, Server, ServerBuilder, StartError, StopReason}
 
 use super::replica::{Order, Replica, ReplicaState};
 use super::service::{DIR, Service};
+use super::setup::WorkerPort;
 use super::{clients, demands, foundings, handlers};
 use crate::CoveragePoint;
 use crate::deployment::tally::{self, Tally};
@@ -89,7 +90,7 @@ impl Program {
         if let Some(zone) = self.service.zone_of(self.index) {
             builder = builder.zone(format!("zone-{zone}"));
         }
-        if setup.has_client_port {
+        if setup.worker_port == WorkerPort::Open {
             builder = builder.open_clients(format!("0.0.0.0:{CLIENT_PORT}"));
         }
         if setup.uses_tls {
@@ -103,7 +104,7 @@ impl Program {
         let Some(mut orders) = self.with(|replica| replica.process.inbox.take()) else { return };
         let builder = self.builder(ip);
         #[cfg(feature = "axum-no-provider")]
-        let builder = if self.service.setup.is_web_service {
+        let builder = if self.service.setup.is_in_http_port() {
             match crate::deployment::serve_http(PORT) {
                 Ok(streams) => builder.streams(streams),
                 Err(error) => return self.stopped(&error),

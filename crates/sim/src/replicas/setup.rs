@@ -67,9 +67,19 @@ pub(super) struct Setup {
     pub(super) ends_previous_session: bool,
     pub(super) has_crash_loops: bool,
     pub(super) extra: Option<Extra>,
-    /// Whether each replica has a port for remote clients without a secret.
-    pub(super) has_client_port: bool,
+    pub(super) worker_port: WorkerPort,
     pub(super) workers: Vec<Profile>,
+}
+
+/// Where the replicas accept remote workers.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum WorkerPort {
+    /// The port of the servers, with a secret.
+    Shared,
+    /// The same inside an HTTP port.
+    Http,
+    /// A second port, without a secret.
+    Open,
 }
 
 /// What only a share of the worlds has, because it makes them slower.
@@ -145,10 +155,14 @@ impl WorldSetup {
 
     /// Gives the first service remote workers. Removes what costs much CPU time and makes no difference to them.
     pub(super) fn add_workers(&mut self, rng: &mut SeededRng) {
-        let uses_tls = rng.chance(1, 4);
+        let port = if rng.chance(2, 5) {
+            pick(rng, [WorkerPort::Shared, WorkerPort::Http])
+        } else {
+            WorkerPort::Open
+        };
         for setup in &mut self.services {
-            setup.uses_tls = uses_tls;
-            setup.has_client_port = !uses_tls;
+            setup.uses_tls = port != WorkerPort::Open;
+            setup.worker_port = port;
             setup.is_whole = false;
             setup.is_web_service = false;
             setup.ends_previous_session = false;
@@ -157,7 +171,7 @@ impl WorldSetup {
             setup.steps = setup.steps.min(if setup.is_calm { 1 } else { 2 });
         }
         self.conditions.tick = millis(50);
-        // A client cannot recognise a fresh DNS answer that leads to the neighbour, so there the records do not lag.
+        // A client cannot recognise a fresh DNS answer that leads to the neighbour, so there no answer is outdated.
         let may_lag = self.services.len() == 1;
         self.conditions.name_lag = millis(if may_lag { pick(rng, [0, 200, 2_000]) } else { 0 });
         if let Some(setup) = self.services.first_mut() {
@@ -166,7 +180,7 @@ impl WorldSetup {
                 setup.voters = 3;
             }
             setup.replicas = setup.replicas.clamp(setup.voters, setup.voters + 1);
-            setup.workers = (0..WORKERS).map(|_| Profile::draw(rng)).collect();
+            setup.workers = (0..WORKERS).map(|_| Profile::draw(rng, may_lag)).collect();
         }
     }
 }
@@ -203,9 +217,14 @@ impl Setup {
             ends_previous_session: false,
             has_crash_loops: false,
             extra: None,
-            has_client_port: false,
+            worker_port: WorkerPort::Shared,
             workers: Vec::new(),
         }
+    }
+
+    #[cfg(feature = "axum-no-provider")]
+    pub(super) fn is_in_http_port(&self) -> bool {
+        self.is_web_service || self.worker_port == WorkerPort::Http
     }
 
     /// Returns the number of replicas up to which the operator scales.

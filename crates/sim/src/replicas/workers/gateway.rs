@@ -1,4 +1,6 @@
 //! The network as a worker sees it: through its resolver, its link, and perhaps a load balancer.
+//!
+//! A resolved address has the form `ip:port#pod`, so that one replica can stand for many addresses.
 
 use std::future::ready;
 use std::io;
@@ -10,6 +12,7 @@ use async_trait::async_trait;
 use quorate::hooks::{AddressParts, Stream, StreamNetwork};
 
 use super::balancer::{Balancer, PROXY_IP};
+use super::profile::Records;
 use super::worker::Worker;
 
 pub(super) struct Gateway {
@@ -25,13 +28,27 @@ impl StreamNetwork for Gateway {
         let port = port.ok_or(io::ErrorKind::InvalidInput)?;
         let found = self.worker.resolver.look_up(host).await;
         self.worker.note(|| format!("looks up {host}: {found:?}"));
-        Ok(found?.iter().map(|ip| format!("{ip}:{port}")).collect())
+        let (per_replica, refusing) = match self.worker.profile.records {
+            Records::Zones if host == self.worker.service.setup.domain => (16, 0),
+            Records::DualStack if host == self.worker.service.setup.domain => (3, 3),
+            _ => (1, 0),
+        };
+        let mut addresses = Vec::new();
+        for ip in found? {
+            addresses.extend((0..per_replica).map(|pod| format!("{ip}:{port}#{pod}")));
+            addresses.extend((0..refusing).map(|pod| format!("[fd00::{ip}]:{port}#{pod}")));
+        }
+        Ok(addresses)
     }
 
     async fn connect(&self, resolved: &str) -> io::Result<Box<dyn Stream>> {
-        let dialled: SocketAddr = resolved.parse().map_err(|_| io::ErrorKind::InvalidInput)?;
+        let (address, _pod) = resolved.split_once('#').ok_or(io::ErrorKind::InvalidInput)?;
+        let dialled: SocketAddr = address.parse().map_err(|_| io::ErrorKind::InvalidInput)?;
         let link = Arc::clone(&self.worker.link);
         link.handshake().await;
+        if dialled.is_ipv6() {
+            return Err(io::ErrorKind::ConnectionRefused.into());
+        }
         let mut target = dialled;
         if Balancer::is_at(dialled.ip()) {
             target.set_ip(self.worker.balancer.choose().ok_or(io::ErrorKind::ConnectionRefused)?);

@@ -37,6 +37,7 @@ use self::worker::Worker;
 use super::draws::seconds;
 use super::program::{CLIENT_PORT, PORT, SECRET};
 use super::service::{Service, State};
+use super::setup::WorkerPort;
 use crate::Host;
 
 pub(super) use self::profile::Profile;
@@ -118,8 +119,15 @@ async fn await_ensemble(service: &Service) {
 
 /// Returns the builder of a client with the default options, which finds the service by these names or IP addresses.
 fn client_builder(service: &Service, names: &[String]) -> Result<ClientBuilder, BoxError> {
-    let port = if service.setup.has_client_port { CLIENT_PORT } else { PORT };
+    let is_open = service.setup.worker_port == WorkerPort::Open;
+    let port = if is_open { CLIENT_PORT } else { PORT };
     let servers: Vec<_> = names.iter().map(|name| format!("{name}:{port}")).collect();
     let builder = Client::builder(servers.join(","));
-    Ok(if service.setup.has_client_port { builder } else { builder.secret(worker_secret(SECRET)?) })
+    #[cfg(feature = "axum-no-provider")]
+    let builder = if service.setup.is_in_http_port() {
+        builder.streams(quorate::transport::streams::Streams::over_http(crate::deployment::HTTP_PATH))
+    } else {
+        builder
+    };
+    Ok(if is_open { builder } else { builder.secret(worker_secret(SECRET)?) })
 }

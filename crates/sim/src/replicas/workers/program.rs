@@ -6,7 +6,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::{Either, join, join3, select};
+use futures::future::{Either, join, join4, select};
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt as _, StreamExt as _};
 
@@ -62,6 +62,7 @@ impl Worker {
             Entry::List => self.desired_replicas(),
             Entry::OneName => vec![self.service.setup.domain.to_owned()],
             Entry::VirtualIp => vec![VIRTUAL_IP.to_string()],
+            Entry::BothServices => vec![self.service.setup.domain.to_owned(), VIRTUAL_IP.to_string()],
             Entry::Proxy => vec![PROXY_NAME.to_owned()],
         }
     }
@@ -87,8 +88,12 @@ impl Worker {
         self.note(|| "holds its lock".to_owned());
         self.cover(CoveragePoint::WorkerHoldsLock);
         self.service.lock().holding_workers.insert(number);
-        let work =
-            join3(self.count_reconnects(client), self.cause_dns_outages(), self.read_in_bursts(client));
+        let work = join4(
+            self.count_reconnects(client),
+            self.cause_dns_outages(),
+            self.read_in_bursts(client),
+            self.keep_writing(guard),
+        );
         let work = pin!(work.then(|_| pending::<()>()));
         let replaced = pin!(self.await_outdated(names));
         if let Either::Left((loss, _)) = select(pin!(guard.lost()), select(replaced, work)).await {
@@ -131,6 +136,18 @@ impl Worker {
             self.note(|| format!("has a DNS outage until {end}: {fault:?}"));
             self.resolver.begin_outage(fault, end);
             world.sleep_until(end).await;
+        }
+    }
+
+    async fn keep_writing(&self, guard: &Guard) {
+        let Some(len) = self.profile.write_len else { return };
+        let (world, mut rng) = (&self.service.world, self.service.world.fork_rng());
+        let path = format!("/worker-progress-{}", self.lock.worker);
+        loop {
+            world.sleep(millis(rng.below(3_000))).await;
+            if let Err(error) = guard.write(|multi| multi.put(&path, vec![7; len])).await {
+                self.note(|| format!("cannot write: {error}"));
+            }
         }
     }
 

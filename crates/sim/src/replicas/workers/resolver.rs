@@ -1,4 +1,4 @@
-//! The DNS resolver of a worker. It has outages, and records which addresses the worker can know meanwhile.
+//! The DNS resolver of a worker. It has outages and perhaps a cache, and records which addresses the worker can know meanwhile.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -9,11 +9,14 @@ use parking_lot::Mutex;
 use quorate::types::Time;
 
 use super::balancer::{PROXY_IP, PROXY_NAME};
-use super::profile::DnsFault;
+use super::profile::{DnsFault, Records};
 use crate::World;
 
 pub(super) struct Resolver {
     world: World,
+    records: Records,
+    /// Each cached answer with its expiry. Other pods share the cache, so it is refilled whether or not the worker asks.
+    cache: Mutex<BTreeMap<String, (BTreeSet<IpAddr>, Time)>>,
     state: Mutex<State>,
 }
 
@@ -26,8 +29,8 @@ struct State {
 }
 
 impl Resolver {
-    pub(super) fn new(world: &World) -> Self {
-        Self { world: world.clone(), state: Mutex::default() }
+    pub(super) fn new(world: &World, records: Records) -> Self {
+        Self { world: world.clone(), records, cache: Mutex::default(), state: Mutex::default() }
     }
 
     /// Prepares for a client that connects to `names` now. The client can know their present addresses whether or not it looks
@@ -81,7 +84,17 @@ impl Resolver {
         match name.parse() {
             Ok(ip) => BTreeSet::from([ip]),
             Err(_) if name == PROXY_NAME => BTreeSet::from([PROXY_IP]),
-            Err(_) => self.world.inner().hosts.addresses_of(name, self.world.now()),
+            Err(_) => self.addresses_of_hosts(name),
         }
+    }
+
+    fn addresses_of_hosts(&self, name: &str) -> BTreeSet<IpAddr> {
+        let now = self.world.now();
+        let current = || self.world.inner().hosts.addresses_of(name, now);
+        let Records::Cached(lifetime) = self.records else { return current() };
+        let mut cache = self.cache.lock();
+        cache.retain(|_, (_, expiry)| now < *expiry);
+        let (addresses, _) = cache.entry(name.to_owned()).or_insert_with(|| (current(), now + lifetime));
+        addresses.clone()
     }
 }

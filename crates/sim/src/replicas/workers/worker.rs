@@ -41,7 +41,7 @@ impl Worker {
             service: service.clone(),
             profile,
             lock: WorkerLock { worker: number, holders },
-            resolver: Resolver::new(world),
+            resolver: Resolver::new(world, profile.records),
             balancer: Balancer::new(service, profile.eviction_delay),
             link: Arc::new(Link::new(world, profile)),
             outages: Mutex::default(),
