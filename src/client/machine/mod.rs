@@ -77,7 +77,7 @@ struct PendingCall {
     body: CallBody,
     size: usize,
     moved_retries: u8,
-    /// Whether the call was sent on an earlier connection.
+    /// Whether an earlier connection ended while this was its oldest unanswered call, which may therefore be a slow one.
     is_retry: bool,
     /// The value of `answers` when this call was sent. If the call is a write, it acknowledges that many answers.
     acknowledges: u64,
@@ -331,8 +331,10 @@ impl SessionMachine {
 
     /// Handles the loss of the connection. Unanswered calls are sent again on the next one.
     pub(super) fn disconnected(&mut self) {
-        for call in self.calls.iter_mut().take(self.sent) {
-            call.is_retry = true;
+        if self.sent > 0
+            && let Some(oldest) = self.calls.front_mut()
+        {
+            oldest.is_retry = true;
         }
         self.sent = 0;
         self.chores.clear();

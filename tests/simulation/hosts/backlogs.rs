@@ -3,7 +3,7 @@
 use futures::future::{join, join_all, select};
 use futures::{FutureExt as _, StreamExt as _, stream};
 use quorate::Client;
-use quorate::client::WatchItem;
+use quorate::client::{SessionState, WatchItem};
 use quorate::recipes::Lock;
 use quorate::service::BoxError;
 use quorate_sim::{World, WorldConfig, check_with, net};
@@ -107,6 +107,26 @@ fn read_that_takes_most_of_the_lease_completes() {
             assert_eq!(list.map(|list| list.names.len()), Ok(6));
             Ok::<_, BoxError>(())
         });
+        worker.exited().await;
+    });
+}
+
+#[test]
+fn client_whose_retries_were_being_answered_leaves_a_silent_server_as_early_as_usual() {
+    check_with_large_node(async |world: World| {
+        let link = world.host("link", |_| link("quorum:2181"));
+        let worker = world.host("worker", |_| async {
+            let client = Client::connect("link:2181").await?;
+            // The client reconnects after one second, and must give that connection up 5.3 s later.
+            tokio::time::timeout(seconds(7), read_much(&client, 64)).await.unwrap_err();
+            assert_eq!(client.state(), SessionState::Disconnected);
+            Ok::<_, BoxError>(())
+        });
+        world.sleep(seconds(1)).await;
+        link.crash();
+        link.restart();
+        world.sleep(seconds(1)).await;
+        link.isolate();
         worker.exited().await;
     });
 }
