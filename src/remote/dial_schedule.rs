@@ -15,7 +15,8 @@
 //! 4. A server with too many pending handshakes closes the oldest. If a crowd kept overlapping its dials there, none would
 //!    live long enough to complete. So after a server has closed a dial, later dials get twice as long before the next starts.
 //! 5. Each dial looks its name up again. A client that resumes a session uses the previous answer if the lookup fails or is
-//!    late, and dials a new address as soon as the late answer arrives.
+//!    late, and dials a new address as soon as the late answer arrives. Lookups do not slow down with the dials of
+//!    rule 3 while the lease may still be valid, because a cache can keep returning dead addresses for some seconds.
 //! 6. A remembered address may belong to a different ensemble by now, so its server cannot end the session. Once such a
 //!    server has answered, the client must therefore reach it with a fresh answer too, or it would never learn of an expiry.
 
@@ -47,6 +48,8 @@ pub(super) struct DialSchedule {
     last_greeted: Option<OpenDial>,
     /// The longest life of a dial that a server has closed since then.
     longest_closed: Duration,
+    /// When the client lost its connection, or the server list changed.
+    refreshed_at: Time,
 }
 
 /// The number of a dial. Later dials have larger numbers.
@@ -111,16 +114,16 @@ struct Server {
     addresses: Vec<String>,
     turn: usize,
     lookup: Lookup,
+    /// When the last lookup started.
+    looked_up_at: Time,
 }
 
 /// The state of the lookup for a server's next dial.
 #[derive(PartialEq, Eq, Debug)]
 enum Lookup {
     Needed,
-    Running {
-        since: Time,
-    },
-    /// Still running, and a dial has used the remembered addresses meanwhile.
+    Running,
+    /// Still running, while dials use the remembered addresses.
     Bypassed,
     Answered,
     /// Answered with a new address after it was bypassed.
@@ -149,6 +152,7 @@ impl DialSchedule {
             next_dial: DialId(0),
             last_greeted: None,
             longest_closed: Duration::ZERO,
+            refreshed_at: Time::ZERO,
         }
     }
 
@@ -161,8 +165,14 @@ impl DialSchedule {
             }
             let place = self.rng.below(self.servers.len() as u64 + 1) as usize;
             let turn = self.rng.next_u64() as usize;
-            let server =
-                Server { number: self.added, name, addresses: Vec::new(), turn, lookup: Lookup::Needed };
+            let server = Server {
+                number: self.added,
+                name,
+                addresses: Vec::new(),
+                turn,
+                lookup: Lookup::Needed,
+                looked_up_at: Time::ZERO,
+            };
             self.servers.insert(place, server);
             self.added += 1;
         }
@@ -171,11 +181,11 @@ impl DialSchedule {
     /// Returns the names to look up now: all for which no lookup is running. Their answers serve the next dials, and are
     /// remembered even for servers that the client does not dial before the name service fails.
     pub(super) fn refresh(&mut self, now: Time) -> Vec<String> {
+        self.refreshed_at = now;
         let mut names = Vec::new();
         for server in &mut self.servers {
-            if !matches!(server.lookup, Lookup::Running { .. } | Lookup::Bypassed) {
-                server.lookup = Lookup::Running { since: now };
-                names.push(server.name.clone());
+            if !server.is_looking_up() {
+                names.push(server.begin_lookup(now, Lookup::Running));
             }
         }
         names
@@ -252,7 +262,7 @@ impl DialSchedule {
             _ => demand.not_before,
         };
         let step = if now < due {
-            Step::Wait(Some(due))
+            self.wait_for_dial(now, due, demand)
         } else if let Some(id) = self.dispensable() {
             self.open.pop_front();
             Step::Cancel(id)
@@ -296,6 +306,26 @@ impl DialSchedule {
         self.last_greeted.is_some_and(|greeted| id < greeted.id)
     }
 
+    /// Waits until the next dial is `due`. If dials have slowed down, keeps looking for new addresses meanwhile.
+    fn wait_for_dial(&mut self, now: Time, due: Time, demand: Demand) -> Step {
+        let may_have_lease = demand.resumes && now < self.refreshed_at + demand.session_timeout;
+        if !may_have_lease || self.open.len() < MAX_OPEN {
+            return Step::Wait(Some(due));
+        }
+        let idle = self
+            .servers
+            .iter_mut()
+            .filter(|server| !server.is_looking_up() && server.lookup != Lookup::Moved);
+        let Some(server) = idle.min_by_key(|server| server.looked_up_at) else {
+            return Step::Wait(Some(due));
+        };
+        let lookup_due = server.looked_up_at + 2 * patience(demand);
+        if now < lookup_due {
+            return Step::Wait(Some(due.min(lookup_due)));
+        }
+        Step::LookUp(server.begin_lookup(now, Lookup::Bypassed))
+    }
+
     /// Dials the next server that has addresses. Skips the servers that wait for a late lookup.
     fn dial_next_server(&mut self, now: Time, demand: Demand) -> Step {
         let needs_fresh_answer =
@@ -306,19 +336,16 @@ impl DialSchedule {
             // An open dial is overdue by now, so the client has no time to wait for a lookup as well.
             let is_urgent = may_remember && !self.open.is_empty() && !needs_fresh_answer;
             let source = match std::mem::replace(&mut server.lookup, Lookup::Needed) {
-                Lookup::Needed => {
-                    server.lookup = Lookup::Running { since: now };
-                    return Step::LookUp(server.name.clone());
+                Lookup::Needed => return Step::LookUp(server.begin_lookup(now, Lookup::Running)),
+                Lookup::Running if now < server.looked_up_at + patience(demand) && !is_urgent => {
+                    server.lookup = Lookup::Running;
+                    return Step::Wait(Some(server.looked_up_at + patience(demand)));
                 }
-                Lookup::Running { since } if now < since + patience(demand) && !is_urgent => {
-                    server.lookup = Lookup::Running { since };
-                    return Step::Wait(Some(since + patience(demand)));
-                }
-                Lookup::Running { .. } | Lookup::Bypassed if may_remember => {
+                Lookup::Running | Lookup::Bypassed if may_remember => {
                     server.lookup = Lookup::Bypassed;
                     AddressSource::Remembered
                 }
-                late @ (Lookup::Running { .. } | Lookup::Bypassed) => {
+                late @ (Lookup::Running | Lookup::Bypassed) => {
                     server.lookup = late;
                     self.servers.rotate_left(1);
                     continue;
@@ -356,6 +383,17 @@ impl DialSchedule {
 }
 
 impl Server {
+    /// Records that a lookup starts in this state. Returns the name to look up.
+    fn begin_lookup(&mut self, now: Time, state: Lookup) -> String {
+        self.lookup = state;
+        self.looked_up_at = now;
+        self.name.clone()
+    }
+
+    fn is_looking_up(&self) -> bool {
+        matches!(self.lookup, Lookup::Running | Lookup::Bypassed)
+    }
+
     /// Returns the address whose turn it is, and then the others in random order. In a fixed order, a run of addresses that
     /// refuse connections would lead several dials to the same address behind it, which may be dead.
     fn addresses_to_try(&self, rng: &mut SeededRng) -> Vec<String> {

@@ -281,6 +281,17 @@ fn new_address_in_a_late_answer_is_dialled_immediately_even_at_the_cap() {
 }
 
 #[test]
+fn new_address_is_found_promptly_at_the_cap_while_the_lease_may_be_valid() {
+    for (changed_at, is_prompt) in [(2_000, true), (5_000, true), (14_500, false)] {
+        let mut caller = Caller::new(&["app"]);
+        caller.run_until(changed_at);
+        caller.lookups = Some(Ok(strings(&["d"])));
+        caller.run_until(changed_at + 500);
+        assert_eq!(caller.targets().contains(&("app", "d")), is_prompt, "{changed_at}");
+    }
+}
+
+#[test]
 fn change_of_the_list_keeps_the_numbers_of_the_remaining_servers() {
     let mut caller = Caller::new(&["one", "two"]);
     caller.schedule.set_servers(strings(&["two", "three"]));
