@@ -14,6 +14,7 @@
 //!    instead if a later one has been answered, because it has then probably reached a dead server.
 //! 4. A server with too many pending handshakes closes the oldest. If a crowd kept overlapping its dials there, none would
 //!    live long enough to complete. So after a server has closed a dial, later dials get twice as long before the next starts.
+//!    The first [`MAX_OPEN`] dials are exempt while some address has not had its turn, because that may be a different server.
 //! 5. Each dial looks its name up again. A client that resumes a session uses the previous answer if the lookup fails or is
 //!    late, and dials a new address as soon as the late answer arrives. Lookups do not slow down with the dials of
 //!    rule 3 while the lease may still be valid, because a cache can keep returning dead addresses for some seconds.
@@ -46,6 +47,8 @@ pub(super) struct DialSchedule {
     next_dial: DialId,
     /// The dial that was answered last since the client lost its connection.
     last_greeted: Option<OpenDial>,
+    /// How many dials have started since then.
+    dialled: usize,
     /// The longest life of a dial that a server has closed since then.
     longest_closed: Duration,
     /// When the client lost its connection, or the server list changed.
@@ -151,6 +154,7 @@ impl DialSchedule {
             open: VecDeque::new(),
             next_dial: DialId(0),
             last_greeted: None,
+            dialled: 0,
             longest_closed: Duration::ZERO,
             refreshed_at: Time::ZERO,
         }
@@ -234,6 +238,7 @@ impl DialSchedule {
     /// the server has probably failed, so its turn comes last.
     pub(super) fn handle_connected(&mut self) {
         self.open.clear();
+        self.dialled = 0;
         self.longest_closed = Duration::ZERO;
         if let Some(dial) = self.last_greeted.take()
             && let Some(place) = self.servers.iter().position(|server| server.number == dial.server)
@@ -291,6 +296,10 @@ impl DialSchedule {
         let longest = demand.session_timeout / 4;
         if self.open.len() >= MAX_OPEN && self.dispensable().is_none() {
             return longest;
+        }
+        let addresses = self.servers.iter().map(|server| server.addresses.len()).sum();
+        if self.dialled < MAX_OPEN.min(addresses) {
+            return patience(demand);
         }
         patience(demand).max(self.longest_closed.saturating_mul(2)).min(longest)
     }
@@ -370,6 +379,7 @@ impl DialSchedule {
             server.turn = turn.wrapping_add(1);
             self.servers.rotate_left(1);
             self.next_dial = DialId(id.0 + 1);
+            self.dialled = self.dialled.saturating_add(1);
             self.open.push_back(OpenDial { id, server: dial.server, turn, source, started: now });
             return Step::Dial(dial);
         }

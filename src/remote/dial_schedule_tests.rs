@@ -26,6 +26,13 @@ impl Caller {
         Self::with_seed(0, servers)
     }
 
+    fn with_one_address() -> Self {
+        let mut caller = Self::new(&["app"]);
+        caller.lookups = Some(Ok(strings(&["a"])));
+        caller.refresh();
+        caller
+    }
+
     fn with_seed(seed: u8, servers: &[&str]) -> Self {
         let mut caller = Self {
             schedule: DialSchedule::new([seed; 32]),
@@ -171,7 +178,7 @@ fn dial_that_a_later_one_has_overtaken_makes_room_at_the_cap() {
 
 #[test]
 fn dials_get_more_time_after_a_server_has_closed_one_until_a_server_answers() {
-    let mut caller = Caller::new(&["app"]);
+    let mut caller = Caller::with_one_address();
     caller.run_until(300);
     caller.close(0, 300);
     caller.run_until(1_500);
@@ -185,8 +192,17 @@ fn dials_get_more_time_after_a_server_has_closed_one_until_a_server_answers() {
 }
 
 #[test]
-fn closed_dial_delays_the_next_by_at_most_a_quarter_of_the_timeout() {
+fn closed_dial_does_not_delay_the_first_turn_of_another_address() {
     let mut caller = Caller::new(&["app"]);
+    caller.run_until(300);
+    caller.close(0, 300);
+    caller.run_until(1_500);
+    assert_eq!(caller.starts(), [0, 250, 500, 1_100]);
+}
+
+#[test]
+fn closed_dial_delays_the_next_by_at_most_a_quarter_of_the_timeout() {
+    let mut caller = Caller::with_one_address();
     caller.run_until(250);
     caller.close(0, 9_000);
     caller.run_until(3_000);
