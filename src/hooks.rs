@@ -16,7 +16,9 @@ use crate::storage::{self, FileStorageOptions};
 use crate::types::{SessionId, Time, VersionRange, WallTime, Zxid};
 use crate::zab::Zab;
 
-pub use crate::client::observer::{ClientEvent, ClientObserver, Observers, observe_clients};
+pub use crate::client::observer::{
+    ClientEvent, ClientObserver, Observed, Observers, TaskKind, TaskObserver, observe_clients,
+};
 pub use crate::load::Pacer;
 pub use crate::load::limits::ZOOKEEPER_DECODING;
 #[cfg(feature = "tokio-no-provider")]

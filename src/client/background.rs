@@ -9,6 +9,7 @@ use futures::stream::FuturesUnordered;
 use futures::{FutureExt as _, StreamExt as _};
 
 use super::Client;
+use super::observer::TaskKind;
 
 /// A task of the client's driver. It is dropped with this value, or when the session ends.
 #[derive(Debug)]
@@ -31,8 +32,9 @@ impl Client {
     /// Lets the driver run `task`. The driver sends no heartbeats while it polls the task, so each poll must be short.
     pub(crate) fn in_background(&self, task: impl Future<Output = ()> + Send + 'static) -> Background {
         let (alive, dropped) = oneshot::channel();
+        let task = self.observed(TaskKind::Recipe, Box::pin(task));
         // This fails only if the session has ended.
-        drop(self.handle.background.unbounded_send(select(dropped, Box::pin(task)).map(drop).boxed()));
+        drop(self.handle.background.unbounded_send(select(dropped, task).map(drop).boxed()));
         Background { _alive: alive }
     }
 }

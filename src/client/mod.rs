@@ -80,6 +80,7 @@ pub use error::ClientError;
 pub(crate) use frozen::FrozenWarning;
 pub(crate) use lost_guards::LostMark;
 pub use multi::Multi;
+pub(crate) use observer::TaskKind;
 pub use options::ClientOptions;
 pub(crate) use owned_node::OwnedNode;
 pub use reads::{ChildList, ChildPages, NodeData, ReadCall, WatchableRead, Watched};
@@ -95,7 +96,7 @@ use lines::Lines;
 use lost_guards::LostGuards;
 use machine::SessionMachine;
 use mailbox::Mailbox;
-use observer::Observer;
+use observer::{Observed, Observer};
 use queued_call::{CallOutcome, Operation, WatchStart};
 use shared::Shared;
 use subscription::Subscription;
@@ -415,6 +416,11 @@ impl Client {
 
     pub(crate) fn report(&self, event: ShardEvent) {
         self.handle.host_state.get().into_iter().for_each(|server| server.record(event));
+    }
+
+    /// Lets the simulator see where a pinned `future` waits.
+    pub(crate) fn observed<F>(&self, kind: TaskKind, future: F) -> Observed<F> {
+        Observed::new(future, self.handle.observer.get().and_then(|observer| observer.task(kind)))
     }
 
     /// Returns the clock that the client was created with.

@@ -1,7 +1,8 @@
-//! Lets the simulator follow a client's calls, and stop its process just before or after one.
+//! Lets the simulator follow a client's calls and the tasks that make them, and stop its process at a call or a wait.
 
 use std::cell::RefCell;
 use std::fmt::Debug;
+use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
@@ -22,6 +23,63 @@ pub trait ClientObserver: Debug + Send + Sync {
 
     /// Is pending while the client must neither send a request nor return an answer.
     fn poll_running(&self, context: &mut Context<'_>) -> Poll<()>;
+
+    /// Returns the observer for a future that is about to start.
+    fn task(&self, _kind: TaskKind) -> Option<Box<dyn TaskObserver>> {
+        None
+    }
+}
+
+/// Follows one future, to see where it waits.
+pub trait TaskObserver: Debug + Send + Sync {
+    /// Calls `poll` exactly once, with a waker that wakes the task of `context`.
+    fn poll(&mut self, context: &mut Context<'_>, poll: &mut dyn FnMut(&mut Context<'_>) -> Poll<()>);
+}
+
+/// What an observed future does for the application.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub enum TaskKind {
+    /// The outermost future of a process.
+    Main,
+    /// The work that starts again in each session.
+    Session,
+    /// A background task of a session.
+    Background,
+    /// The work of a leader.
+    Job,
+    /// The work for one shard.
+    Shard,
+    /// A recipe's own code, which may contain a job or a shard.
+    Recipe,
+}
+
+/// A future whose polls pass through its observer. Outside the simulator it has none.
+#[derive(Debug)]
+pub struct Observed<F> {
+    future: F,
+    observer: Option<Box<dyn TaskObserver>>,
+}
+
+impl<F> Observed<F> {
+    /// Wraps a pinned future.
+    pub fn new(future: F, observer: Option<Box<dyn TaskObserver>>) -> Self {
+        Self { future, observer }
+    }
+}
+
+impl<F: Future + Unpin> Future for Observed<F> {
+    type Output = F::Output;
+
+    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<F::Output> {
+        let Self { future, observer } = &mut *self;
+        let Some(observer) = observer else { return Pin::new(future).poll(context) };
+        let mut result = Poll::Pending;
+        observer.poll(context, &mut |context| {
+            Pin::new(&mut *future).poll(context).map(|output| result = Poll::Ready(output))
+        });
+        result
+    }
 }
 
 /// What a client reports to its observer.

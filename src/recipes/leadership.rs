@@ -3,7 +3,7 @@ use std::pin::pin;
 
 use futures::future::select;
 
-use crate::client::{Client, Created, Multi, OneShotWatch};
+use crate::client::{Client, Created, Multi, OneShotWatch, TaskKind};
 use crate::types::{PathError, WriteResult, ZnodePath, Zxid};
 
 use super::exclusion::Kind;
@@ -113,7 +113,8 @@ impl Leadership {
                 guard => guard?,
             };
             let term = Term { client: client.clone(), node: guard.node().clone(), token: guard.token() };
-            if let Some(result) = run_while_held(&guard, async { work(term).await }).await {
+            let job = async { client.observed(TaskKind::Job, pin!(work(term))).await };
+            if let Some(result) = run_while_held(&guard, job).await {
                 // Wait for the release, unless the session is lost first. In that case the release continues in the
                 // background.
                 drop(select(pin!(client.session_lost()), pin!(guard.release())).await);

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use futures::future::{BoxFuture, Either, select};
 
-use crate::client::{Client, SessionState};
+use crate::client::{Client, SessionState, TaskKind};
 
 /// How long a process that is ending waits for a quorum. A change of the leader takes less.
 pub(crate) const ENDING_PATIENCE: Duration = Duration::from_millis(1_500);
@@ -77,9 +77,12 @@ where
 {
     loop {
         let client = open_live(&mut open, |state| state == SessionState::Expired).await?;
-        let result = match select(pin!(work(client.clone())), expiry(&client)).await {
-            Either::Left((result, _)) => Some(result),
-            Either::Right(_) => None,
+        let result = {
+            let work = pin!(work(client.clone()));
+            match select(client.observed(TaskKind::Session, work), expiry(&client)).await {
+                Either::Left((result, _)) => Some(result),
+                Either::Right(_) => None,
+            }
         };
         // Even `Ok` may be due to the expiry, which ends every `while let` loop over a stream.
         match result {

@@ -17,7 +17,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::BoxError;
 use super::work::{self, Phases, Work};
-use crate::client::Client;
+use crate::client::{Client, TaskKind};
 use crate::recipes::{Leadership, RecipeError, Router, Shard, Shards, Term};
 
 /// How long a shutdown waits for aborted tasks that are blocked.
@@ -69,7 +69,7 @@ impl SessionScope {
     /// A task that returns `Ok` is not restarted within the same session. A guard can be [lost](crate::recipes::Guard::lost) even
     /// though its session survives, so do not return when that happens. Drop the guard and reacquire it in a loop instead.
     pub fn spawn(&self, task: impl Future<Output = Result<(), BoxError>> + Send + 'static) {
-        self.add(task.boxed(), false);
+        self.add(TaskKind::Background, task.boxed(), false);
     }
 
     /// Runs a singleton job on whichever replica wins the `leadership` election. The job's future is dropped when this replica loses
@@ -129,7 +129,7 @@ impl SessionScope {
     }
 
     fn add_job(&self, leadership: Leadership, job: Work<Term>) {
-        self.add(work::lead(self.client.clone(), leadership, job).boxed(), false);
+        self.add(TaskKind::Recipe, work::lead(self.client.clone(), leadership, job).boxed(), false);
     }
 
     fn join_shards(
@@ -140,13 +140,14 @@ impl SessionScope {
     ) -> BoxFuture<'_, Result<Router, RecipeError>> {
         Box::pin(async move {
             let router = shards.router().await?;
-            self.add(work::serve(shards, address, work, self.phases.clone()).boxed(), true);
+            self.add(TaskKind::Recipe, work::serve(shards, address, work, self.phases.clone()).boxed(), true);
             Ok(router)
         })
     }
 
-    fn add(&self, task: BoxFuture<'static, Result<(), BoxError>>, is_member: bool) {
+    fn add(&self, kind: TaskKind, task: BoxFuture<'static, Result<(), BoxError>>, is_member: bool) {
         let runtime = Handle::try_current().unwrap_or_else(|_| self.runtime.clone());
+        let task = self.client.observed(kind, task);
         // If the session has ended, this drops the task.
         drop(self.tasks.unbounded_send((AbortOnDropHandle::new(runtime.spawn(task)), is_member)));
     }

@@ -17,7 +17,7 @@ use super::super::{Guard, RecipeError};
 use super::member::{Notice, Signal};
 use super::target::Member;
 use super::{HAND_OVER_LIMIT, Shards};
-use crate::client::{Client, ClientError, Created, Multi, ShardEvent};
+use crate::client::{Client, ClientError, Created, Multi, ShardEvent, TaskKind};
 use crate::types::{WriteResult, Zxid};
 
 /// How long a shard that moves waits for the requests that a router has given it to.
@@ -228,7 +228,11 @@ impl Shards {
             let clock = self.client.clock();
             clock.sleep_until(clock.now().time + self.grace).await;
         };
-        join(drain, async { _ = select(pin!(work(shard.clone())), pin!(grace_over)).await }).await;
+        let working = async {
+            let work = pin!(work(shard.clone()));
+            select(self.client.observed(TaskKind::Shard, work), pin!(grace_over)).await;
+        };
+        join(drain, working).await;
     }
 
     /// Waits until the shard has no owner, and becomes its owner.

@@ -13,7 +13,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::super::{BackOff, RecipeError};
 use super::{Shard, Shards};
-use crate::client::{ClientError, ShardEvent};
+use crate::client::{ClientError, ShardEvent, TaskKind};
 
 /// How long a member that stops waits for a task that is blocked.
 const LINGER: Duration = Duration::from_secs(1);
@@ -68,7 +68,7 @@ impl Shards {
                     // After a pause of the process, this task may run before the one that would abort it.
                     biased;
                     () = client.session_lost() => Err("the session's lease has run out".into()),
-                    ended = async { work(own).await } => ended,
+                    ended = async { client.observed(TaskKind::Shard, pin!(work(own))).await } => ended,
                 }
             }));
             let ended = tokio::select! {
