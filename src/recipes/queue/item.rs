@@ -1,0 +1,105 @@
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use crate::client::{ClientError, Multi, NodeData};
+use crate::types::{AclEntry, CreateMode, ErrorCode, ExpectedVersion, Write, ZnodePath, Zxid};
+
+use super::super::{Guard, RecipeError};
+use super::Queue;
+
+/// An item that this client is processing. If it is dropped, the item returns to its original position in the queue, and
+/// is taken again at once. So call [`retry_after`](Self::retry_after) for an item that has failed.
+#[derive(Debug)]
+#[must_use = "dropping the item returns it to the queue"]
+pub struct Item {
+    guard: Guard,
+    queue: Queue,
+    priority: u16,
+    path: ZnodePath,
+    /// The zxid that created the item's node. The path does not identify the item: the numbers of items start again when
+    /// their empty parent is deleted.
+    created: Zxid,
+    data: Bytes,
+}
+
+impl Item {
+    pub(super) fn new(guard: Guard, queue: Queue, priority: u16, path: ZnodePath, node: &NodeData) -> Self {
+        Self { guard, queue, priority, path, created: node.stat.czxid, data: node.bytes() }
+    }
+
+    /// Returns the data of the item.
+    #[must_use]
+    pub fn data(&self) -> &Bytes {
+        &self.data
+    }
+
+    /// Returns the guard that keeps other consumers from taking the item. If the guard is [lost](Guard::lost), another consumer
+    /// may process the item too.
+    pub fn guard(&self) -> &Guard {
+        &self.guard
+    }
+
+    /// Deletes the item from the queue, because it was processed.
+    ///
+    /// # Errors
+    ///
+    /// Returns [`Removed`](RecipeError::Removed) if another client has deleted the guard's node. Returns an error if the
+    /// session has ended or the servers refuse a request. The item then returns to the queue, unless it was already
+    /// deleted: by another consumer, or by this call just before the session ended.
+    #[doc(alias("ack"))]
+    pub async fn done(self) -> Result<(), RecipeError> {
+        self.done_with(|multi| multi).await
+    }
+
+    /// Deletes the item and writes its results, in one transaction. So the results are written exactly once, even if
+    /// several consumers have processed the item.
+    ///
+    /// ```
+    /// # use quorate::ExpectedVersion;
+    /// # use quorate::recipes::{Item, RecipeError};
+    /// # async fn example(item: Item) -> Result<(), RecipeError> {
+    /// item.done_with(|multi| multi.set("/sizes/7", "640x480", ExpectedVersion::Any)).await
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// Returns the same errors as [`done`](Self::done).
+    pub async fn done_with(self, add: impl FnOnce(Multi) -> Multi) -> Result<(), RecipeError> {
+        self.guard.write(|multi| self.delete_in(add(multi))).await.map(drop)
+    }
+
+    /// Puts the item back with a [delay](Queue::with_delay), in one transaction, so that other items are processed meanwhile.
+    /// The item keeps its data, ACL and priority, and counts as a new arrival. This also works in a full queue.
+    ///
+    /// # Errors
+    ///
+    /// Returns the same errors as [`done`](Self::done). Fails with [`NoAuth`](ErrorCode::NoAuth) if this client may not add
+    /// items, or cannot copy the item's ACL: one with `digest` identities needs the permission ADMIN.
+    #[doc(alias("nack", "requeue"))]
+    pub async fn retry_after(self, delay: Duration) -> Result<(), RecipeError> {
+        let (acl, _) = self.queue.client.acl(&self.path).await?;
+        if acl.entries().iter().any(is_redacted) {
+            return Err(ClientError::from(ErrorCode::NoAuth).into());
+        }
+        let path = (&self.queue.new_entry(self.priority, delay)?).into();
+        let again = Write::Create {
+            path,
+            data: Some(self.data.clone()),
+            acl,
+            mode: CreateMode::PERSISTENT_SEQUENTIAL,
+        };
+        // The deletion comes first, so that a quota has space for the copy.
+        self.guard.write(|multi| self.delete_in(multi).write(again)).await.map(drop)
+    }
+
+    fn delete_in(&self, multi: Multi) -> Multi {
+        multi.delete(&self.path, ExpectedVersion::Any).if_created_at(self.created)
+    }
+}
+
+/// Returns whether the servers have hidden the hash of a password.
+fn is_redacted(entry: &AclEntry) -> bool {
+    &*entry.identity.scheme == "digest" && entry.identity.id.ends_with(":x")
+}

@@ -1,0 +1,168 @@
+mod consumer;
+mod item;
+
+use std::time::Duration;
+
+use crate::client::{Client, Multi};
+use crate::types::{CreateMode, ErrorCode, ExpectedVersion, PathError, ZnodePath};
+
+use super::RecipeError;
+use super::line::{Line, local_turn};
+
+pub use consumer::Consumer;
+pub use item::Item;
+
+/// The priority of items for which none is set, as in kazoo.
+const DEFAULT_PRIORITY: u8 = 100;
+
+/// A queue of items that are each processed at least once, in the order of their priority and arrival.
+///
+/// An item stays in the queue until it has been processed. If its consumer fails, another consumer takes the item.
+/// Processes that use kazoo's `LockingQueue` at the same path can add and process items too, but ignore delays.
+///
+/// ```
+/// # use quorate::client::Client;
+/// # use quorate::recipes::{Queue, RecipeError};
+/// # async fn example(client: Client) -> Result<(), RecipeError> {
+/// let queue = Queue::new(&client, "/jobs")?;
+/// queue.put("resize 7").await?;
+/// queue.with_priority(1).put("resize 8").await?;
+///
+/// let mut consumer = queue.consumer();
+/// let item = consumer.take().await?;
+/// println!("{:?}", item.data());
+/// item.done().await
+/// # }
+/// ```
+#[derive(Clone, Debug)]
+#[doc(alias("work_queue", "DistributedQueue"))]
+pub struct Queue {
+    client: Client,
+    /// The parent of the items' nodes.
+    entries: ZnodePath,
+    /// The parent of the claims. A consumer claims an item by creating an ephemeral child with the item's name.
+    taken: ZnodePath,
+    path: ZnodePath,
+    priority: u8,
+    delay: Duration,
+    bound: Option<u32>,
+}
+
+impl Queue {
+    /// Creates a queue at `path`. Does not contact the servers. The node and its parents are created as containers when
+    /// they are needed.
+    ///
+    /// # Errors
+    ///
+    /// Returns an error if the path is invalid.
+    pub fn new(client: &Client, path: impl AsRef<str>) -> Result<Self, PathError> {
+        let path = ZnodePath::parse(path)?;
+        Ok(Self {
+            client: client.clone(),
+            entries: path.join("entries")?,
+            taken: path.join("taken")?,
+            path,
+            priority: DEFAULT_PRIORITY,
+            delay: Duration::ZERO,
+            bound: None,
+        })
+    }
+
+    /// Returns a handle to the same queue that adds items with this priority. Smaller numbers are processed first; the
+    /// default is 100.
+    #[must_use]
+    pub fn with_priority(&self, priority: u8) -> Self {
+        Self { priority, ..self.clone() }
+    }
+
+    /// Returns a handle to the same queue that adds items with this delay: no consumer takes an item before its delay
+    /// has passed. The delay is measured with the wall clocks of the producer and the consumer.
+    #[must_use]
+    pub fn with_delay(&self, delay: Duration) -> Self {
+        Self { delay, ..self.clone() }
+    }
+
+    /// Returns a handle to the same queue that adds no item if the queue already contains `bound` items, including
+    /// those that are being processed. All clients that add items must set a bound.
+    #[must_use]
+    pub fn with_bound(&self, bound: u32) -> Self {
+        Self { bound: Some(bound), ..self.clone() }
+    }
+
+    /// Adds an item.
+    ///
+    /// The call survives a reconnect or a failover by itself. **Do not retry it after a timeout,** because the first attempt may still
+    /// be executed, which adds the item twice. Keep waiting instead: `pin!` the future, and pass `&mut` it to the timeout.
+    ///
+    /// # Errors
+    ///
+    /// Returns [`Full`](RecipeError::Full) if the queue has as many items as its bound allows. Returns an error if the
+    /// session ends or the servers refuse a request.
+    pub async fn put(&self, data: impl AsRef<[u8]>) -> Result<(), RecipeError> {
+        let path = self.new_entry(self.priority.into(), self.delay)?;
+        let Some(bound) = self.bound else {
+            return Ok(self
+                .client
+                .create_with_containers(&path, data.as_ref(), CreateMode::PERSISTENT_SEQUENTIAL)
+                .await?);
+        };
+        let _turn = local_turn(&self.client, &self.entries).await?;
+        let mut line = Line::new(&self.client, &self.entries)?;
+        loop {
+            let (stat, is_contended) = line.look_during(self.client.exists(&self.entries)).await;
+            let stat = stat?;
+            if i64::from(stat.map_or(0, |stat| stat.num_children)) >= i64::from(bound) {
+                return Err(RecipeError::Full(self.path.clone()));
+            }
+            if is_contended && !line.has_joined() {
+                line.join_and_wait().await;
+                continue;
+            }
+            // Either transaction fails if another client has added an item since the items were counted.
+            let multi = self.client.multi();
+            let multi = match stat {
+                Some(stat) => multi
+                    .set(&self.entries, "", ExpectedVersion::Exactly(stat.version))
+                    .if_created_at(stat.czxid),
+                None => match self.client.missing_parents(&self.entries).await? {
+                    parents if parents.is_empty() => continue,
+                    parents => parents.into_iter().fold(multi, Multi::write),
+                },
+            };
+            match multi.create(&path, &data, CreateMode::PERSISTENT_SEQUENTIAL).await {
+                Err(error) if error.is(ErrorCode::NoNode) || error.is(ErrorCode::BadVersion) => {}
+                Err(error) if error.is(ErrorCode::NodeExists) && stat.is_none() => {}
+                outcome => {
+                    outcome?;
+                    line.leave().await;
+                    return Ok(());
+                }
+            }
+            line.join_and_wait().await;
+        }
+    }
+
+    /// Returns a consumer. No request is sent until its first use.
+    #[must_use]
+    pub fn consumer(&self) -> Consumer {
+        Consumer::new(self.clone())
+    }
+
+    /// Returns the path for a new item, without its sequence number.
+    fn new_entry(&self, priority: u16, delay: Duration) -> Result<ZnodePath, PathError> {
+        let due = match millis(delay) {
+            0 => String::new(),
+            delay => format!("{}-", self.now().saturating_add(delay)),
+        };
+        self.entries.join(&format!("entry-{priority:03}-{due}"))
+    }
+
+    /// Returns the wall clock, in milliseconds since 1970.
+    fn now(&self) -> i64 {
+        self.client.clock().now().wall.as_millis()
+    }
+}
+
+fn millis(duration: Duration) -> i64 {
+    i64::try_from(duration.as_millis()).unwrap_or(i64::MAX)
+}
