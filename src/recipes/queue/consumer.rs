@@ -11,6 +11,7 @@ use crate::types::WatchEventKind;
 use super::super::line::Line;
 use super::super::place::{Place, if_readable, names};
 use super::super::{Guard, RecipeError};
+use super::backlog::{Backlog, Entry};
 use super::{Item, Queue};
 
 /// The longest sleep while waiting for a delayed item. It is limited because the wall clock may be adjusted meanwhile.
@@ -28,33 +29,9 @@ pub struct Consumer {
     must_list: bool,
     /// Whether the consumer has met others, and must join their line before its next claim.
     is_contended: bool,
-    entries: BTreeSet<Entry>,
+    entries: Backlog,
     /// The names of the items that consumers have claimed.
     taken: BTreeSet<Box<str>>,
-}
-
-/// An item's name and the fields in it. Entries sort in processing order.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
-struct Entry {
-    priority: u16,
-    number: u64,
-    /// When the item may be taken, in milliseconds since 1970.
-    due: i64,
-    name: Box<str>,
-}
-
-impl Entry {
-    /// Parses a node name. Returns `None` if it is not the name of an item.
-    fn parse(name: &str) -> Option<Self> {
-        let (priority, rest) = name.strip_prefix("entry-")?.split_once('-')?;
-        let (due, number) = rest.split_once('-').unwrap_or(("0", rest));
-        Some(Self {
-            priority: priority.parse().ok()?,
-            number: number.parse().ok()?,
-            due: due.parse().ok()?,
-            name: name.into(),
-        })
-    }
 }
 
 impl Consumer {
@@ -64,7 +41,7 @@ impl Consumer {
             watch: None,
             must_list: true,
             is_contended: false,
-            entries: BTreeSet::new(),
+            entries: Backlog::default(),
             taken: BTreeSet::new(),
         }
     }
@@ -89,7 +66,7 @@ impl Consumer {
                 continue;
             }
             let now = self.queue.now();
-            match self.next_free(now).cloned() {
+            match self.entries.next_free(now, &self.taken) {
                 // Without an item, the first in line is idle, not stalled. So all keep their places.
                 Some(entry) if entry.due <= now && line.must_wait() => {
                     select(pin!(line.wait()), pin!(self.wait_until_none_is_due())).await;
@@ -109,16 +86,14 @@ impl Consumer {
         }
     }
 
-    /// Returns the first unclaimed item that is due, or else the one that is due next.
-    fn next_free(&self, now: i64) -> Option<&Entry> {
-        let free = self.entries.iter().filter(|entry| !self.taken.contains(&entry.name));
-        free.clone().find(|entry| entry.due <= now).or_else(|| free.min_by_key(|entry| entry.due))
+    fn has_due_item(&mut self) -> bool {
+        let now = self.queue.now();
+        self.entries.next_free(now, &self.taken).is_some_and(|entry| entry.due <= now)
     }
 
     /// Handles changes until no unclaimed item is due, or the watch has ended.
     async fn wait_until_none_is_due(&mut self) {
-        let is_due = |this: &Self, now| this.next_free(now).is_some_and(|entry| entry.due <= now);
-        while self.watch.is_some() && is_due(self, self.queue.now()) {
+        while self.watch.is_some() && self.has_due_item() {
             self.wait(None).await;
         }
     }
@@ -183,7 +158,7 @@ impl Consumer {
             && let Some(entry) = Entry::parse(name)
         {
             if is_gone {
-                self.entries.remove(&entry)
+                self.entries.remove(entry)
             } else {
                 self.entries.insert(entry)
             };
@@ -193,16 +168,16 @@ impl Consumer {
     /// Takes this item. Returns `None` if another consumer holds it or has already processed it, or if this client may
     /// not read it.
     async fn claim(&mut self, entry: Entry) -> Result<Option<Item>, RecipeError> {
-        let Entry { name, priority, .. } = entry;
+        let Entry { ref name, priority, .. } = entry;
         let Queue { client, entries, taken, .. } = &self.queue;
-        let place = Place::claim(client, taken, &name, "").await?;
-        let path = entries.join(&name)?;
+        let place = Place::claim(client, taken, name, "").await?;
+        let path = entries.join(name)?;
         // The watch reports when the item is free again.
         self.taken.insert(name.clone());
         let Some(place) = place else { return Ok(None) };
         let Some(found) = if_readable(client.get(&path).await)? else {
             // Forget the item. Otherwise this client would keep claiming an item that it is not allowed to read.
-            self.entries.retain(|entry| entry.name != name);
+            self.entries.remove(entry);
             return Ok(None);
         };
         Ok(Some(Item::new(Guard::new(place), self.queue.clone(), priority, path, &found)))
