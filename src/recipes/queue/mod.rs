@@ -143,6 +143,18 @@ impl Queue {
         }
     }
 
+    /// Returns the number of items, including those that are delayed or being processed. This is one read, however long the queue is.
+    ///
+    /// # Errors
+    ///
+    /// Returns an error if the session ends or the servers refuse the request.
+    #[doc(alias("depth", "size"))]
+    #[expect(clippy::len_without_is_empty, reason = "`is_empty` would be no cheaper")]
+    pub async fn len(&self) -> Result<usize, RecipeError> {
+        let entries = self.client.exists(&self.entries).await?;
+        Ok(entries.map_or(0, |stat| stat.num_children.unsigned_abs() as usize))
+    }
+
     /// Returns a consumer. No request is sent until its first use.
     #[must_use]
     pub fn consumer(&self) -> Consumer {

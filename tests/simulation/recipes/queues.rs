@@ -271,3 +271,17 @@ fn retry_keeps_the_acl_or_changes_nothing() {
         assert_eq!(only_item().await, path);
     });
 }
+
+#[test]
+fn length_includes_delayed_and_claimed_items() {
+    check(0..1, async |world: World| {
+        let queue = queue(&world.client());
+        assert_eq!(queue.len().await, Ok(0));
+        queue.put("now").await.unwrap();
+        queue.with_delay(TIMEOUT).put("later").await.unwrap();
+        let item = queue.consumer().take().await.unwrap();
+        assert_eq!(queue.len().await, Ok(2));
+        item.done().await.unwrap();
+        assert_eq!(queue.len().await, Ok(1));
+    });
+}
