@@ -38,6 +38,7 @@
 #[cfg(feature = "tokio-no-provider")]
 mod back_off;
 mod barrier;
+mod completion;
 mod config;
 mod double_barrier;
 mod error;

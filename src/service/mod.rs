@@ -125,7 +125,7 @@ impl<T> ServiceHandle<T> {
     ///   your load balancer takes to notice the failing check. The default is zero.
     /// * `limit` is how long the service then waits for running handlers to finish, once it has handed off its shards. The default is
     ///   five seconds. Halfway through, the service starts rejecting new requests with [`Unavailable`], except while a request that
-    ///   passed through `drain_layer` is still in flight.
+    ///   passed through `drain_layer` is still in flight, or a [consumer](SessionScope::consume) is finishing its item.
     ///
     /// An HTTP service should also use `drain_layer`, which extends the drain to uploads and downloads, and makes clients with
     /// persistent connections reconnect elsewhere.
@@ -202,7 +202,7 @@ impl<T: Send + Sync + 'static> ServiceHandle<T> {
     /// 2. The service keeps handling requests for `pause`.
     /// 3. Shards are handed off to the other replicas. Their routers may briefly still point here, so the service accepts requests for
     ///    one more second, or for `pause` if that is shorter.
-    /// 4. In-flight requests get up to `limit` to finish.
+    /// 4. In-flight requests, and the current item of each [consumer](SessionScope::consume), get up to `limit` to finish.
     /// 5. Jobs and background tasks are aborted, and the session is closed.
     /// 6. The server [stops](Server::stop), and this call returns.
     ///

@@ -18,7 +18,7 @@ use tokio_util::task::AbortOnDropHandle;
 use super::BoxError;
 use super::work::{self, Phases, Work};
 use crate::client::{Client, TaskKind};
-use crate::recipes::{Leadership, RecipeError, Router, Shard, Shards, Term};
+use crate::recipes::{Item, Leadership, Queue, RecipeError, Router, Shard, Shards, Term};
 
 /// How long a shutdown waits for aborted tasks that are blocked.
 const LINGER: Duration = Duration::from_secs(1);
@@ -62,7 +62,7 @@ impl SessionScope {
     }
 
     /// Spawns a background task, which is aborted when the session expires or is closed. For a job that only one replica should run,
-    /// use [`lead`](Self::lead).
+    /// use [`lead`](Self::lead), and for the items of a queue, use [`consume`](Self::consume).
     ///
     /// If `task` returns an error or panics while the session is live, the whole service stops, and `run` returns that error.
     ///
@@ -93,6 +93,46 @@ impl SessionScope {
         job: impl Fn(Term) -> F + Send + Sync + 'static,
     ) {
         self.add_job(leadership, Arc::new(move |term| job(term).boxed()));
+    }
+
+    /// Calls `handler` for the items of `queue`, one at a time. To process several items in parallel, call this several times.
+    ///
+    /// If the handler returns `Ok`, its item is removed. An item is processed at least once, so commit its results with
+    /// [`Item::done_with`], which removes the item in the same transaction, and pass `item.guard().token()` to external systems.
+    ///
+    /// ```
+    /// # use quorate::recipes::{Item, Queue};
+    /// # use quorate::service::{BoxError, SessionScope};
+    /// # fn example(session: SessionScope) -> Result<(), BoxError> {
+    /// session.consume(Queue::new(session.client(), "/orders")?, |item: Item| async move {
+    ///     let order: u64 = std::str::from_utf8(item.data())?.parse()?;
+    ///     Ok(item.done_with(|multi| multi.put(format!("/shipped-{order}"), "")).await?)
+    /// });
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Failures
+    ///
+    /// If the handler returns an error or panics, the failure is logged, and the item is [put back](Item::retry_after) while the other
+    /// items continue. Its delay is twice its previous delay, but at least a second and at most five minutes. **An item is never
+    /// discarded,** so return `Ok` for one that you want to drop. While every item fails, the consumer slows down to one item a second.
+    /// If you build with `panic = "abort"`, a panic terminates the process instead.
+    ///
+    /// `Ok` is treated as a failure if the handler's `done_with` has failed, or if a different task still has the item.
+    ///
+    /// # Cancellation
+    ///
+    /// The handler's future is dropped if its item is [lost](crate::recipes::Guard::lost). Once a graceful shutdown has begun, no
+    /// further item is taken, and the current one may finish until the end of the [drain](super::ServiceHandle::with_drain). An item
+    /// whose handler was cancelled returns to the queue without a delay.
+    #[doc(alias("worker", "subscribe", "poison"))]
+    pub fn consume<F: Future<Output = Result<(), BoxError>> + Send + 'static>(
+        &self,
+        queue: Queue,
+        handler: impl Fn(Item) -> F + Send + Sync + 'static,
+    ) {
+        self.add_consumer(queue, Arc::new(move |item| handler(item).boxed()));
     }
 
     /// Joins `shards` so that this replica is assigned its share of them, and returns a [`Router`] that request handlers can use to
@@ -130,6 +170,11 @@ impl SessionScope {
 
     fn add_job(&self, leadership: Leadership, job: Work<Term>) {
         self.add(TaskKind::Recipe, work::lead(self.client.clone(), leadership, job).boxed(), false);
+    }
+
+    fn add_consumer(&self, queue: Queue, handler: Work<Item>) {
+        let consumer = work::consume(self.client.clone(), queue, handler, self.phases.drains.clone());
+        self.add(TaskKind::Recipe, self.phases.consumers.track_future(consumer).boxed(), false);
     }
 
     fn join_shards(

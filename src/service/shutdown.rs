@@ -37,6 +37,7 @@ impl Drain {
         withdraw_if_idle: &(dyn Fn(bool) -> bool + Sync),
     ) -> BoxFuture<'_, ()> {
         Box::pin(async move {
+            tasks.phases.drains.cancel();
             let pause = if tasks.phases.is_set_up.is_cancelled() { self.pause } else { Duration::ZERO };
             sleep(pause).await;
             tasks.hand_over().await;
@@ -48,6 +49,9 @@ impl Drain {
             let handlers = async {
                 // Requests on connections that are kept alive may overlap for ever. A refusal is better for those than a cut.
                 let began = Instant::now();
+                // The handler of an item may still ask for the session.
+                tasks.phases.consumers.close();
+                tasks.phases.consumers.wait().await;
                 while !withdraw_if_idle(spent + began.elapsed() < limit / 2) {
                     sleep(POLL_INTERVAL).await;
                 }
@@ -55,6 +59,7 @@ impl Drain {
             if timeout(limit - spent, handlers).await.is_err() {
                 tracing::warn!(
                     ?limit,
+                    unfinished_items = tasks.phases.consumers.len(),
                     "drain timed out with handlers still running; shutting down anyway. If requests need more time, raise the `limit` \
                      of `with_drain`. Otherwise, check for code that holds on to the result of `current()` or `client()` after its \
                      request, and for endless streaming responses behind `drain_layer`"

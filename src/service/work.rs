@@ -1,4 +1,4 @@
-//! The work of a session that outlives the host's mistakes: singleton jobs, and the membership in shards.
+//! The work of a session that outlives the host's mistakes: singleton jobs, consumers, and the membership in shards.
 
 use std::future::pending;
 use std::panic::AssertUnwindSafe;
@@ -9,11 +9,12 @@ use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
 
 use super::BoxError;
-use crate::client::{Client, ShardEvent};
+use crate::client::{Client, ShardEvent, TaskKind};
 use crate::machine::panic_message;
-use crate::recipes::{BackOff, Leadership, OtherMembers, Shard, Shards, Term};
+use crate::recipes::{BackOff, Item, Leadership, OtherMembers, Queue, Shard, Shards, Term};
 
 /// How long a set-up may take before its replica gets shards for a trial.
 const SET_UP_TIME: Duration = Duration::from_secs(2);
@@ -24,16 +25,19 @@ const FIRST_TRIAL: (Duration, Duration) = (Duration::from_secs(4), Duration::fro
 /// After this many trials in a row, even unready replicas get the shards. They may be unready only because they wait for one.
 const TRIALS_BESIDE_UNREADY: u64 = 16;
 
-/// Code of the host, for a shard or a term.
+/// Code of the host, for a shard, a term or an item.
 pub(super) type Work<T> = Arc<dyn Fn(T) -> BoxFuture<'static, Result<(), BoxError>> + Send + Sync>;
 
-/// The two moments between which a session has shards.
+/// How far a session has come in its set-up and its shutdown.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Phases {
     pub(super) is_set_up: CancellationToken,
+    pub(super) drains: CancellationToken,
     pub(super) hands_over: CancellationToken,
     /// Cancelled if the hand-over has waited in vain for a request.
     pub(super) has_forced_a_move: CancellationToken,
+    /// The consumers that are still running. In a drain, each returns after its current item.
+    pub(super) consumers: TaskTracker,
 }
 
 /// Runs `job` whenever this client leads. After a failure it pauses, and then lets the next candidate try.
@@ -54,6 +58,19 @@ pub(super) async fn lead(client: Client, leadership: Leadership, job: Work<Term>
     }
 }
 
+/// Runs `handler` for the items of `queue`, until the service `drains`.
+pub(super) async fn consume(
+    client: Client,
+    queue: Queue,
+    handler: Work<Item>,
+    drains: CancellationToken,
+) -> Result<(), BoxError> {
+    let (client, handler) = (&client, &handler);
+    let handle =
+        move |item| catching(async move { client.observed(TaskKind::Background, handler(item)).await });
+    Ok(queue.supervise(drains, handle).await?)
+}
+
 /// Is a member of `shards` from the end of the set-up until the hand-over.
 ///
 /// A set-up that hangs must keep no shards, because its handlers are unavailable. But one that waits for its own shard looks the
@@ -64,7 +81,7 @@ pub(super) async fn serve(
     work: Work<Shard>,
     phases: Phases,
 ) -> Result<(), BoxError> {
-    let Phases { is_set_up, hands_over, has_forced_a_move } = &phases;
+    let Phases { is_set_up, hands_over, has_forced_a_move, .. } = &phases;
     hands_over.run_until_cancelled(timeout(SET_UP_TIME, is_set_up.cancelled())).await;
     let mut forced_before = 0;
     let follow_phases = async {

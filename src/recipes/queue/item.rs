@@ -1,43 +1,53 @@
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 
-use crate::client::{ClientError, Multi, NodeData};
-use crate::types::{AclEntry, CreateMode, ErrorCode, ExpectedVersion, Write, ZnodePath, Zxid};
+use crate::client::{ClientError, Created, Multi, NodeData};
+use crate::types::{AclEntry, CreateMode, ErrorCode, ExpectedVersion, Stat, Write, ZnodePath};
 
+use super::super::completion::Completion;
 use super::super::{Guard, RecipeError};
 use super::Queue;
 
 /// An item that this client is processing. If it is dropped, the item returns to its original position in the queue, and
 /// is taken again at once. So call [`retry_after`](Self::retry_after) for an item that has failed.
+///
+/// In a handler of `SessionScope::consume`, the handler's result decides instead: `Ok` removes the item, and an error retries it later.
 #[derive(Debug)]
 #[must_use = "dropping the item returns it to the queue"]
 pub struct Item {
-    guard: Guard,
+    pub(super) claim: Arc<Claim>,
+    pub(super) completion: Completion,
+}
+
+/// An item's node, and the guard for it. A supervisor shares it with the handler, so that it outlives a handler that fails.
+#[derive(Debug)]
+pub(super) struct Claim {
+    pub(super) guard: Guard,
     queue: Queue,
     priority: u16,
-    path: ZnodePath,
-    /// The zxid that created the item's node. The path does not identify the item: the numbers of items start again when
-    /// their empty parent is deleted.
-    created: Zxid,
+    pub(super) path: ZnodePath,
+    pub(super) stat: Stat,
     data: Bytes,
 }
 
 impl Item {
     pub(super) fn new(guard: Guard, queue: Queue, priority: u16, path: ZnodePath, node: &NodeData) -> Self {
-        Self { guard, queue, priority, path, created: node.stat.czxid, data: node.bytes() }
+        let claim = Claim { guard, queue, priority, path, stat: node.stat, data: node.bytes() };
+        Self { claim: Arc::new(claim), completion: Completion::default() }
     }
 
     /// Returns the data of the item.
     #[must_use]
     pub fn data(&self) -> &Bytes {
-        &self.data
+        &self.claim.data
     }
 
     /// Returns the guard that keeps other consumers from taking the item. If the guard is [lost](Guard::lost), another consumer
     /// may process the item too.
     pub fn guard(&self) -> &Guard {
-        &self.guard
+        &self.claim.guard
     }
 
     /// Deletes the item from the queue, because it was processed.
@@ -67,7 +77,7 @@ impl Item {
     ///
     /// Returns the same errors as [`done`](Self::done).
     pub async fn done_with(self, add: impl FnOnce(Multi) -> Multi) -> Result<(), RecipeError> {
-        self.guard.write(|multi| self.delete_in(add(multi))).await.map(drop)
+        self.completion.commit(self.claim.remove_with(add)).await
     }
 
     /// Puts the item back with a [delay](Queue::with_delay), in one transaction, so that other items are processed meanwhile.
@@ -79,6 +89,17 @@ impl Item {
     /// items, or cannot copy the item's ACL: one with `digest` identities needs the permission ADMIN.
     #[doc(alias("nack", "requeue"))]
     pub async fn retry_after(self, delay: Duration) -> Result<(), RecipeError> {
+        self.completion.commit(self.claim.put_back(delay)).await
+    }
+}
+
+impl Claim {
+    pub(super) async fn remove_with(&self, add: impl FnOnce(Multi) -> Multi) -> Result<(), RecipeError> {
+        self.guard.write(|multi| self.delete_in(add(multi))).await.map(drop)
+    }
+
+    /// Replaces the item by a delayed copy, and returns the copy's path.
+    pub(super) async fn put_back(&self, delay: Duration) -> Result<ZnodePath, RecipeError> {
         let (acl, _) = self.queue.client.acl(&self.path).await?;
         if acl.entries().iter().any(is_redacted) {
             return Err(ClientError::from(ErrorCode::NoAuth).into());
@@ -91,11 +112,13 @@ impl Item {
             mode: CreateMode::PERSISTENT_SEQUENTIAL,
         };
         // The deletion comes first, so that a quota has space for the copy.
-        self.guard.write(|multi| self.delete_in(multi).write(again)).await.map(drop)
+        let results = self.guard.write(|multi| self.delete_in(multi).write(again)).await?;
+        Ok(results.last().and_then(Created::last_of).ok_or(ClientError::UnexpectedAnswer)?.path)
     }
 
     fn delete_in(&self, multi: Multi) -> Multi {
-        multi.delete(&self.path, ExpectedVersion::Any).if_created_at(self.created)
+        // The path does not identify the item: the numbers of items start again when their empty parent is deleted.
+        multi.delete(&self.path, ExpectedVersion::Any).if_created_at(self.stat.czxid)
     }
 }
 

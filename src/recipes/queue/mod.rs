@@ -1,6 +1,8 @@
 mod backlog;
 mod consumer;
 mod item;
+#[cfg(feature = "tokio-no-provider")]
+mod supervisor;
 
 use std::time::Duration;
 
@@ -20,6 +22,8 @@ const DEFAULT_PRIORITY: u8 = 100;
 ///
 /// An item stays in the queue until it has been processed. If its consumer fails, another consumer takes the item.
 /// Processes that use kazoo's `LockingQueue` at the same path can add and process items too, but ignore delays.
+///
+/// In a service, process the items with `SessionScope::consume`, so that an item which fails cannot stop the service.
 ///
 /// ```
 /// # use quorate::client::Client;

@@ -28,3 +28,4 @@ mod support;
 mod surroundings;
 mod tokio_code;
 mod volume_snapshots;
+mod work;

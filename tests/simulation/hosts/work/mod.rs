@@ -1,0 +1,4 @@
+//! The jobs, consumers and shards of a service: how they fail, and what their owner can see.
+
+mod consumers;
+mod support;
