@@ -26,8 +26,8 @@ mod guide {
     struct WithoutTokio;
     #[doc = include_str!("../docs/guide/client.md")]
     struct Client;
-    #[doc = include_str!("../docs/guide/leader-election.md")]
-    struct LeaderElection;
+    #[doc = include_str!("../docs/guide/jobs.md")]
+    struct Jobs;
     #[doc = include_str!("../docs/guide/locks.md")]
     struct Locks;
     #[doc = include_str!("../docs/guide/configuration.md")]

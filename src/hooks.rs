@@ -30,6 +30,7 @@ pub use crate::platform::{
     FileLocks, LockedFile, Platform, QuorumThread, StartingServer, simulated as simulated_platform,
     substitute as substitute_platform,
 };
+pub use crate::recipes::schedule::Schedule;
 #[cfg(feature = "tokio-no-provider")]
 pub use crate::remote::connector::{Attempts, Dial, RemoteConnector};
 #[cfg(feature = "tokio-no-provider")]

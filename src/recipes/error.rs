@@ -77,6 +77,9 @@ pub enum RecipeError {
         "the strategy for {0} returned an invalid assignment; it must return the index of a member for each shard"
     )]
     InvalidAssignment(ZnodePath),
+    /// [`Term::every`](super::Term::every) was used incorrectly, as the text explains. No run was skipped.
+    #[error("the periodic job cannot continue: {0}")]
+    PeriodicJob(&'static str),
 }
 
 impl RecipeError {

@@ -1,5 +1,6 @@
 use std::future::Future;
 use std::pin::pin;
+use std::sync::Arc;
 
 use futures::future::select;
 
@@ -112,7 +113,12 @@ impl Leadership {
                 Err(RecipeError::Removed(_)) => continue,
                 guard => guard?,
             };
-            let term = Term { client: client.clone(), node: guard.node().clone(), token: guard.token() };
+            let term = Term {
+                client: client.clone(),
+                node: guard.node().clone(),
+                token: guard.token(),
+                scheduling: Arc::default(),
+            };
             let job = async { client.observed(TaskKind::Job, pin!(work(term))).await };
             if let Some(result) = run_while_held(&guard, job).await {
                 // Wait for the release, unless the session is lost first. In that case the release continues in the
@@ -138,9 +144,11 @@ impl Leadership {
 /// [`write`](Self::write), and pass the [`token`](Self::token) to everything else that the work changes.
 #[derive(Clone, Debug)]
 pub struct Term {
-    client: Client,
-    node: Created,
+    pub(super) client: Client,
+    pub(super) node: Created,
     token: Zxid,
+    /// Locked while a periodic job uses the schedule.
+    pub(super) scheduling: Arc<futures::lock::Mutex<()>>,
 }
 
 impl HasNode for Term {

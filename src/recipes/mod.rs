@@ -4,7 +4,7 @@
 //! |---|---|
 //! | [`Barrier`] | holds back all clients until it is removed |
 //! | [`DoubleBarrier`] | a group enters together, and leaves together |
-//! | [`Leadership`] | runs work on one client at a time, and on the next client if the current one fails |
+//! | [`Leadership`] | runs work on one client at a time, and on the next client if the current one fails; [`Term::every`] runs it periodically |
 //! | [`Shards`] | spreads numbered pieces of work over the clients that are present |
 //! | [`Lock`] | one holder at a time, in the order of arrival |
 //! | [`RwLock`] | several readers, or one writer |
@@ -51,6 +51,7 @@ mod lock;
 mod mirror;
 mod mirror_copy;
 mod mirror_updater;
+mod periodic;
 mod place;
 mod queue;
 mod recheck;
@@ -59,6 +60,7 @@ mod registration_opener;
 mod registry;
 mod resumable;
 mod rw_lock;
+pub(crate) mod schedule;
 mod semaphore;
 mod sessions;
 mod several;
@@ -77,6 +79,7 @@ pub use leadership::{Leaders, Leadership, Term};
 pub use lock::Lock;
 pub use mirror::{Mirror, MirrorChanges};
 pub use mirror_copy::MirrorChange;
+pub use periodic::Run;
 pub use place::{Contender, Survey, contenders, survey};
 pub use queue::{Consumer, Item, Queue};
 pub use registration::{Registration, RegistrationDriver};

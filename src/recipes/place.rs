@@ -12,6 +12,7 @@ use crate::types::{CreateMode, ErrorCode, SessionId, WatchEventKind, ZnodePath, 
 
 use super::RecipeError;
 use super::recheck::changed;
+use super::schedule::Schedule;
 
 /// The pause after the servers have refused a request because of overload.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
@@ -92,7 +93,8 @@ pub struct Survey {
 #[doc(hidden)]
 pub async fn survey(client: &Client, path: &str) -> Result<Survey, RecipeError> {
     let path = ZnodePath::parse(path)?;
-    let names = names(client, &path).await?;
+    let mut names = names(client, &path).await?;
+    names.retain(|name| **name != *Schedule::NODE);
     let line = sorted(&names, ALL);
     let mut survey = Survey { other_children: names.len() - line.len(), ..Survey::default() };
     for (_, name) in line {

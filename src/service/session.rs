@@ -81,6 +81,8 @@ impl SessionScope {
     ///
     /// If the job returns `Ok`, this replica keeps the leadership, and the job does not run again until a new term begins.
     ///
+    /// For a periodic job, pass `|term| term.every(period, work)`; see [`Term::every`]. A timer inside the job would restart in each term.
+    ///
     /// Only the job's own future is dropped at the end of its term. Tasks that it has spawned keep running, and flags that it has set
     /// remain set; see [`Leadership::lead`].
     ///

@@ -1,4 +1,6 @@
 //! The jobs, consumers and shards of a service: how they fail, and what their owner can see.
 
 mod consumers;
+mod periodic;
 mod support;
+mod under_faults;
