@@ -9,7 +9,7 @@ use futures::stream::Stream;
 use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 
-use crate::client::{Background, Client, FrozenWarning, SessionState};
+use crate::client::{Background, Client, FrozenWarning, NodeData, SessionState};
 use crate::peer::EnsembleProblem;
 use crate::types::ZnodePath;
 
@@ -83,7 +83,7 @@ impl<T: DeserializeOwned> Config<T> {
         let path = ZnodePath::parse(path)?;
         let (mirror, changes) = Mirror::of_node(client, &path).await?;
         let mut source = Source::new(client, path);
-        let found = source.update(mirror.get(source.path.as_str()).map(|node| node.bytes()));
+        let found = source.update(mirror.get(source.path.as_str()));
         let (value, first_error) = match found {
             Some(Ok(value)) => (value, None),
             other => (source.last_value().unwrap_or(initial), other.and_then(Result::err)),
@@ -173,10 +173,8 @@ impl<T: DeserializeOwned> Stream for ConfigChanges<T> {
             return Poll::Ready(Some(Err(error)));
         }
         loop {
-            let data = match ready!(Pin::new(&mut self.changes).poll_next(context)) {
-                Some(Ok(MirrorChange::Created(_, node) | MirrorChange::Changed(_, node))) => {
-                    Some(node.bytes())
-                }
+            let node = match ready!(Pin::new(&mut self.changes).poll_next(context)) {
+                Some(Ok(MirrorChange::Created(_, node) | MirrorChange::Changed(_, node))) => Some(node),
                 Some(Ok(MirrorChange::Deleted(..))) => None,
                 Some(Ok(MirrorChange::Synced)) => continue,
                 Some(Err(error)) => {
@@ -185,7 +183,7 @@ impl<T: DeserializeOwned> Stream for ConfigChanges<T> {
                 }
                 None => return Poll::Ready(None),
             };
-            let Some(value) = self.source.update(data) else { continue };
+            let Some(value) = self.source.update(node) else { continue };
             let value = value.map(Arc::new);
             if let Ok(value) = &value {
                 *self.current.lock() = Arc::clone(value);
@@ -217,9 +215,13 @@ impl Source {
         Self { client: client.clone(), path, last_good, problem: None }
     }
 
-    /// Decodes the node's new data. Both the data and the result are `None` if the node does not exist.
-    fn update<T: DeserializeOwned>(&mut self, data: Option<Bytes>) -> Option<Result<T, RecipeError>> {
+    /// Decodes the node's new data. Both the argument and the result are `None` if the node does not exist.
+    fn update<T: DeserializeOwned>(&mut self, node: Option<NodeData>) -> Option<Result<T, RecipeError>> {
+        let data = node.as_ref().map(NodeData::bytes);
         let value = data.as_deref().map(serde_json::from_slice::<T>);
+        if let (Some(NodeData { stat, .. }), Some(Ok(_))) = (&node, &value) {
+            tracing::info!(path = ?self.path, version = stat.version, zxid = %stat.mzxid, "loaded a version of the configuration");
+        }
         if let Some(server) = self.client.host_state() {
             let path = self.path.to_string();
             let problem = match &value {

@@ -6,6 +6,7 @@ use crate::types::{PathError, ZnodePath};
 use super::exclusion::{Kind, Verdict, verdict};
 use super::place::{Place, if_exists, names, wait_until_deleted, within};
 use super::recheck::changed;
+use super::wait_span::WaitSpan;
 use super::{Guard, RecipeError};
 
 /// A lock that one client holds at a time, in the order of arrival.
@@ -121,10 +122,14 @@ impl Lock {
     pub(super) async fn acquire_as(&self, kind: Kind) -> Result<Guard, RecipeError> {
         let Self { client, path, name } = self;
         let mut place = Place::join(client, path, kind.markers(), name).await?;
+        let mut span = None;
         loop {
             let names = names(client, path).await?;
             let next = verdict(&names, place.path().name()).ok_or_else(|| place.removed())?;
             if next != Verdict::Hold {
+                if kind != Kind::Candidate {
+                    span.get_or_insert_with(|| WaitSpan::begin(client, path));
+                }
                 client.report_lost_guards(path, &names);
             }
             match next {

@@ -66,6 +66,7 @@ mod sessions;
 mod several;
 mod shards;
 mod value;
+mod wait_span;
 
 #[cfg(feature = "tokio-no-provider")]
 pub(crate) use back_off::BackOff;

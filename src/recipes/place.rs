@@ -13,6 +13,7 @@ use crate::types::{CreateMode, ErrorCode, SessionId, WatchEventKind, ZnodePath, 
 use super::RecipeError;
 use super::recheck::changed;
 use super::schedule::Schedule;
+use super::wait_span::WaitSpan;
 
 /// The pause after the servers have refused a request because of overload.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
@@ -192,12 +193,14 @@ impl Place {
 
     /// Waits until fewer than `limit` contenders of these kinds are in front. Wakes whenever a contender joins or leaves.
     pub(super) async fn wait_for_fewer(&self, limit: usize, kinds: NameMarkers) -> Result<(), RecipeError> {
+        let mut span = None;
         loop {
             let found = if_exists(self.client.children(&self.parent).watch().await)?;
             let found = found.ok_or_else(|| self.removed())?;
             if self.in_front(&found.value.names, kinds)?.len() < limit {
                 return Ok(());
             }
+            span.get_or_insert_with(|| WaitSpan::begin(&self.client, &self.parent));
             changed(&self.client, found.watch).await?;
         }
     }

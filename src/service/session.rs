@@ -3,6 +3,7 @@
 //! The futures that need no type of the host are boxed, so that they are not compiled again at each edit of the host's program.
 
 use std::future::pending;
+use std::panic::Location;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,6 +15,7 @@ use tokio::runtime::Handle;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
+use tracing::Instrument as _;
 
 use super::BoxError;
 use super::work::{self, Phases, Work};
@@ -64,12 +66,14 @@ impl SessionScope {
     /// Spawns a background task, which is aborted when the session expires or is closed. For a job that only one replica should run,
     /// use [`lead`](Self::lead), and for the items of a queue, use [`consume`](Self::consume).
     ///
-    /// If `task` returns an error or panics while the session is live, the whole service stops, and `run` returns that error.
+    /// If `task` returns an error or panics while the session is live, the whole service stops, and `run` returns that error. The log
+    /// names the file and the line of this call. The task runs in the caller's `tracing` span.
     ///
     /// A task that returns `Ok` is not restarted within the same session. A guard can be [lost](crate::recipes::Guard::lost) even
     /// though its session survives, so do not return when that happens. Drop the guard and reacquire it in a loop instead.
+    #[track_caller]
     pub fn spawn(&self, task: impl Future<Output = Result<(), BoxError>> + Send + 'static) {
-        self.add(TaskKind::Background, task.boxed(), false);
+        self.add_background(task.boxed(), Location::caller());
     }
 
     /// Runs a singleton job on whichever replica wins the `leadership` election. The job's future is dropped when this replica loses
@@ -170,6 +174,18 @@ impl SessionScope {
         self.join_shards(shards, address.into(), Arc::new(move |shard| work(shard).boxed())).await
     }
 
+    fn add_background(
+        &self,
+        task: BoxFuture<'static, Result<(), BoxError>>,
+        spawned_at: &'static Location<'static>,
+    ) {
+        self.add(
+            TaskKind::Background,
+            work::log_failure(self.client.clone(), task, spawned_at).boxed(),
+            false,
+        );
+    }
+
     fn add_job(&self, leadership: Leadership, job: Work<Term>) {
         self.add(TaskKind::Recipe, work::lead(self.client.clone(), leadership, job).boxed(), false);
     }
@@ -194,7 +210,7 @@ impl SessionScope {
 
     fn add(&self, kind: TaskKind, task: BoxFuture<'static, Result<(), BoxError>>, is_member: bool) {
         let runtime = Handle::try_current().unwrap_or_else(|_| self.runtime.clone());
-        let task = self.client.observed(kind, task);
+        let task = self.client.observed(kind, task).in_current_span();
         // If the session has ended, this drops the task.
         drop(self.tasks.unbounded_send((AbortOnDropHandle::new(runtime.spawn(task)), is_member)));
     }

@@ -1,7 +1,7 @@
 //! The work of a session that outlives the host's mistakes: singleton jobs, consumers, and the membership in shards.
 
 use std::future::pending;
-use std::panic::AssertUnwindSafe;
+use std::panic::{AssertUnwindSafe, Location, resume_unwind};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -154,6 +154,25 @@ async fn end_of_trial(shards: &Shards, trial: Duration) {
         }
         sleep(trial).await;
     }
+}
+
+/// Runs `task`, and logs where it was spawned if it fails. After the end of the session, errors are expected.
+pub(super) async fn log_failure(
+    client: Client,
+    task: BoxFuture<'static, Result<(), BoxError>>,
+    spawned_at: &'static Location<'static>,
+) -> Result<(), BoxError> {
+    let ended = AssertUnwindSafe(task).catch_unwind().await;
+    match &ended {
+        Ok(Err(error)) if !client.is_closing() => {
+            tracing::error!(%spawned_at, error = ?error.to_string(), "a task of the session failed");
+        }
+        Err(panic) => {
+            tracing::error!(%spawned_at, panic = ?panic_message(&**panic), "a task of the session panicked");
+        }
+        Ok(_) => {}
+    }
+    ended.unwrap_or_else(|panic| resume_unwind(panic))
 }
 
 /// Turns a panic of `work` into its error.

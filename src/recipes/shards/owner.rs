@@ -10,6 +10,7 @@ use futures::channel::{mpsc, oneshot};
 use futures::future::{Either, Shared, join, select};
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt as _, StreamExt as _};
+use tracing::Instrument as _;
 
 use super::super::guard::{HasNode, run_while_held, write_while_held};
 use super::super::place::{Place, retry_until_capacity, wait_until_deleted, within};
@@ -232,7 +233,8 @@ impl Shards {
             let work = pin!(work(shard.clone()));
             select(self.client.observed(TaskKind::Shard, work), pin!(grace_over)).await;
         };
-        join(drain, working).await;
+        let span = tracing::info_span!("shard", path = ?self.path, number, token = %shard.token());
+        join(drain, working.instrument(span)).await;
     }
 
     /// Waits until the shard has no owner, and becomes its owner.

@@ -10,6 +10,7 @@ use futures::future::{join, select};
 use tokio::runtime::Handle;
 use tokio::time::{Instant, sleep};
 use tokio_util::task::AbortOnDropHandle;
+use tracing::Instrument as _;
 
 use super::super::{BackOff, RecipeError};
 use super::{Shard, Shards};
@@ -63,14 +64,15 @@ impl Shards {
         loop {
             let (began, client, work, own) =
                 (Instant::now(), self.client.clone(), Arc::clone(&work), shard.clone());
-            let mut task = AbortOnDropHandle::new(tokio::spawn(async move {
+            let attempt = async move {
                 tokio::select! {
                     // After a pause of the process, this task may run before the one that would abort it.
                     biased;
                     () = client.session_lost() => Err("the session's lease has run out".into()),
                     ended = async { client.observed(TaskKind::Shard, pin!(work(own))).await } => ended,
                 }
-            }));
+            };
+            let mut task = AbortOnDropHandle::new(tokio::spawn(attempt.in_current_span()));
             let ended = tokio::select! {
                 biased;
                 ended = &mut task => ended,

@@ -1,0 +1,69 @@
+use std::future::pending;
+
+use quorate::recipes::{Config, Lock, Semaphore, Shard, Shards};
+use quorate::service::{BoxError, SessionScope};
+use quorate_sim::World;
+use tokio::time::sleep;
+use tracing::{Instrument as _, Level};
+
+use super::support::{Log, check, seconds, start};
+
+#[test]
+fn shard_runs_in_its_span_and_a_failed_task_is_logged_with_its_origin() {
+    async fn work(_: Shard) -> Result<(), BoxError> {
+        tracing::info!("at work");
+        pending().await
+    }
+    check(0..1, async |world: World| {
+        let log = Log::start(Level::INFO);
+        let set_up = async |session: SessionScope| {
+            session.spawn(async {
+                sleep(seconds(1)).await;
+                Err("broken".into())
+            });
+            session.serve_shards(Shards::new(session.client(), "/s", 2)?, "here", work).await?;
+            Ok(())
+        };
+        let [app] = start(&world, set_up).await;
+        app.host.exited().await;
+        log.assert_count(&["pod{number=0}:shard{path=\"/s\" number=1", "at work"], 1);
+        log.assert_count(&["pod{number=0}", file!(), "broken"], 1);
+    });
+}
+
+#[test]
+fn only_a_contended_lock_has_a_span_and_only_at_debug_level() {
+    quorate_sim::check(0..1, async |world: World| {
+        let log = Log::start(Level::DEBUG);
+        let client = world.client();
+        let lock = Lock::new(&client, "/lock").unwrap();
+        let permits = Semaphore::new(&client, "/permits", 1).unwrap();
+        let _held = (lock.acquire().await.unwrap(), permits.acquire().await.unwrap());
+        log.assert_count(&["lock_wait"], 0);
+        let request = async {
+            assert!(lock.acquire_within(seconds(3)).await.unwrap().is_none());
+            assert!(permits.acquire_within(seconds(3)).await.unwrap().is_none());
+        };
+        request.instrument(tracing::info_span!("request")).await;
+        for path in ["/lock", "/permits"] {
+            log.assert_count(&["DEBUG", "request:lock_wait", path, "waited=2.9"], 1);
+            log.assert_count(&["INFO", path], 0);
+        }
+    });
+}
+
+#[test]
+fn each_valid_version_of_a_configuration_is_logged_without_its_value() {
+    quorate_sim::check(0..1, async |world: World| {
+        let log = Log::start(Level::INFO);
+        let client = world.client();
+        let _config = Config::follow(&client, "/password", String::new()).await.unwrap();
+        for data in ["7", "\"sesame\""] {
+            client.put("/password", data).await.unwrap();
+            world.sleep(seconds(1)).await;
+        }
+        log.assert_count(&["/password", "version=0"], 0);
+        log.assert_count(&["/password", "version=1"], 1);
+        log.assert_count(&["sesame"], 0);
+    });
+}
