@@ -376,7 +376,6 @@ impl Client {
     }
 
     /// Returns whether the session is being closed, or has ended. It never has a lease again.
-    #[cfg(feature = "tokio-no-provider")]
     pub(crate) fn is_closing(&self) -> bool {
         self.valid_until() == Some(Time::ZERO)
     }

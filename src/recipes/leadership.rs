@@ -2,7 +2,9 @@ use std::future::Future;
 use std::pin::pin;
 use std::sync::Arc;
 
+use futures::FutureExt as _;
 use futures::future::select;
+use tracing::Instrument as _;
 
 use crate::client::{Client, Created, Multi, OneShotWatch, TaskKind};
 use crate::types::{PathError, WriteResult, ZnodePath, Zxid};
@@ -13,7 +15,8 @@ use super::guard::{run_while_held, write_while_held};
 use super::place::{LOCK, if_exists, names, retry_until_capacity, sorted};
 use super::recheck::Recheck;
 use super::resumable::Resumable;
-use super::{Contender, Lock, RecipeError};
+use super::term_log::{EndReasons, TermEnd, TermLog};
+use super::{Contender, Lock, Loss, RecipeError};
 
 /// Leader election among clients: one client leads at a time. The others wait, and lead in the order of their arrival.
 ///
@@ -99,34 +102,62 @@ impl Leadership {
     ///
     /// When this returns, the client no longer leads. Dropping the future at any time ends the candidacy or the term.
     ///
+    /// The start and the end of each term are logged, and the work runs in a `tracing` span named `job`.
+    ///
     /// # Errors
     ///
     /// Returns an error if the session ends, or if the servers refuse a request for a reason other than overload or full disks.
     pub async fn lead<T, F: Future<Output = T>>(
         &self,
+        work: impl FnMut(Term) -> F,
+    ) -> Result<T, RecipeError> {
+        self.lead_with(Some(&EndReasons { returned: "the job returned", dropped: &|| None }), work).await
+    }
+
+    /// Like [`lead`](Self::lead). Without `reasons`, the work is a recipe's own, and its terms are not reported.
+    pub(crate) async fn lead_with<T, F: Future<Output = T>>(
+        &self,
+        reasons: Option<&EndReasons<'_>>,
         mut work: impl FnMut(Term) -> F,
     ) -> Result<T, RecipeError> {
-        let client = &self.lock.client;
+        let Lock { client, path, .. } = &self.lock;
         loop {
-            let guard = match retry_until_capacity(client, || self.lock.acquire_as(Kind::Candidate)).await {
-                // Another client has deleted the candidate's node.
-                Err(RecipeError::Removed(_)) => continue,
-                guard => guard?,
-            };
+            let (guard, previous) =
+                match retry_until_capacity(client, || self.lock.take_over(Kind::Candidate)).await {
+                    // Another client has deleted the candidate's node.
+                    Err(RecipeError::Removed(_)) => continue,
+                    acquired => acquired?,
+                };
+            let log = reasons.map(|reasons| TermLog::begin(client, path, &guard, previous, reasons));
+            let token = guard.token();
             let term = Term {
                 client: client.clone(),
                 node: guard.node().clone(),
-                token: guard.token(),
+                token,
                 scheduling: Arc::default(),
             };
             let job = async { client.observed(TaskKind::Job, pin!(work(term))).await };
-            if let Some(result) = run_while_held(&guard, job).await {
+            let span = tracing::info_span!("job", ?path, %token);
+            let result = run_while_held(&guard, job).instrument(span).await;
+            if let Some(log) = log {
+                log.end(match result {
+                    Some(_) => TermEnd::Returned,
+                    None if guard.lost().now_or_never() == Some(Loss::Removed) => TermEnd::Removed,
+                    None => TermEnd::LeaseLost,
+                });
+            }
+            if let Some(result) = result {
                 // Wait for the release, unless the session is lost first. In that case the release continues in the
                 // background.
                 drop(select(pin!(client.session_lost()), pin!(guard.release())).await);
                 return Ok(result);
             }
         }
+    }
+
+    #[cfg(feature = "tokio-no-provider")]
+    pub(crate) fn path(&self) -> &ZnodePath {
+        &self.lock.path
     }
 
     /// Returns a view of the current leader and each later one. Does not contact the servers before

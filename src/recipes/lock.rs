@@ -1,10 +1,10 @@
 use std::time::Duration;
 
 use crate::client::Client;
-use crate::types::{PathError, ZnodePath};
+use crate::types::{PathError, SessionId, ZnodePath};
 
 use super::exclusion::{Kind, Verdict, verdict};
-use super::place::{Place, if_exists, names, wait_until_deleted, within};
+use super::place::{Place, if_exists, names, wait_for_owner, within};
 use super::recheck::changed;
 use super::wait_span::WaitSpan;
 use super::{Guard, RecipeError};
@@ -120,8 +120,14 @@ impl Lock {
 
     /// Joins the line as a contender of this kind, and waits for its turn.
     pub(super) async fn acquire_as(&self, kind: Kind) -> Result<Guard, RecipeError> {
+        Ok(self.take_over(kind).await?.0)
+    }
+
+    /// Like [`acquire_as`](Self::acquire_as), but also returns the session that it has last waited for.
+    pub(super) async fn take_over(&self, kind: Kind) -> Result<(Guard, Option<SessionId>), RecipeError> {
         let Self { client, path, name } = self;
         let mut place = Place::join(client, path, kind.markers(), name).await?;
+        let mut predecessor = None;
         let mut span = None;
         loop {
             let names = names(client, path).await?;
@@ -133,12 +139,12 @@ impl Lock {
                 client.report_lost_guards(path, &names);
             }
             match next {
-                Verdict::Hold => return Ok(Guard::new(place)),
+                Verdict::Hold => return Ok((Guard::new(place), predecessor)),
                 Verdict::WaitFor(previous) => {
                     let previous = path.join(previous)?;
                     // Otherwise each contender would keep the whole line in memory.
                     drop(names);
-                    wait_until_deleted(client, &previous).await?;
+                    predecessor = wait_for_owner(client, &previous).await?;
                 }
                 Verdict::WaitForChange => {
                     if let Some(line) = if_exists(client.children(path).watch().await)?

@@ -65,6 +65,7 @@ mod semaphore;
 mod sessions;
 mod several;
 mod shards;
+mod term_log;
 mod value;
 mod wait_span;
 
@@ -94,4 +95,6 @@ pub use several::{MultiGuard, MultiLock};
 #[cfg(feature = "tokio-no-provider")]
 pub(crate) use shards::OtherMembers;
 pub use shards::{Route, Router, Shard, Shards, balance};
+#[cfg(feature = "tokio-no-provider")]
+pub(crate) use term_log::EndReasons;
 pub use value::{Counter, SharedValue};

@@ -266,13 +266,21 @@ impl Place {
 
 /// Waits until the node does not exist. If the watch reports anything but a deletion, checks and watches the node again.
 pub(super) async fn wait_until_deleted(client: &Client, path: &ZnodePath) -> Result<(), ClientError> {
+    wait_for_owner(client, path).await.map(drop)
+}
+
+/// Like [`wait_until_deleted`], but returns the session that owned the node, unless the node was already gone.
+pub(super) async fn wait_for_owner(
+    client: &Client,
+    path: &ZnodePath,
+) -> Result<Option<SessionId>, ClientError> {
+    let mut owner = None;
     loop {
         let found = client.exists(path).watch().await?;
-        if found.value.is_none() {
-            return Ok(());
-        }
+        let Some(stat) = found.value else { return Ok(owner) };
+        owner = Some(stat.ephemeral_owner);
         if changed(client, found.watch).await?.is_some_and(|event| event.kind == WatchEventKind::Deleted) {
-            return Ok(());
+            return Ok(owner);
         }
     }
 }

@@ -187,7 +187,8 @@ impl SessionScope {
     }
 
     fn add_job(&self, leadership: Leadership, job: Work<Term>) {
-        self.add(TaskKind::Recipe, work::lead(self.client.clone(), leadership, job).boxed(), false);
+        let candidate = work::lead(self.client.clone(), leadership, job, self.phases.drains.clone());
+        self.add(TaskKind::Recipe, candidate.boxed(), false);
     }
 
     fn add_consumer(&self, queue: Queue, handler: Work<Item>) {

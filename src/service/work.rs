@@ -14,7 +14,7 @@ use tokio_util::task::TaskTracker;
 use super::BoxError;
 use crate::client::{Client, ShardEvent, TaskKind};
 use crate::machine::panic_message;
-use crate::recipes::{BackOff, Item, Leadership, OtherMembers, Queue, Shard, Shards, Term};
+use crate::recipes::{BackOff, EndReasons, Item, Leadership, OtherMembers, Queue, Shard, Shards, Term};
 
 /// How long a set-up may take before its replica gets shards for a trial.
 const SET_UP_TIME: Duration = Duration::from_secs(2);
@@ -41,20 +41,33 @@ pub(super) struct Phases {
 }
 
 /// Runs `job` whenever this client leads. After a failure it pauses, and then lets the next candidate try.
-pub(super) async fn lead(client: Client, leadership: Leadership, job: Work<Term>) -> Result<(), BoxError> {
+pub(super) async fn lead(
+    client: Client,
+    leadership: Leadership,
+    job: Work<Term>,
+    drains: CancellationToken,
+) -> Result<(), BoxError> {
     let back_off = parking_lot::Mutex::new(BackOff::default());
-    let (client, job, back_off) = (&client, &job, &back_off);
+    let (client, job, back_off, path) = (&client, &job, &back_off, leadership.path());
     let run = move |term| async move {
         let began = Instant::now();
-        let Err(error) = catching(async { job(term).await }).await else { return pending().await };
+        let Err(error) = catching(async { job(term).await }).await else {
+            tracing::info!(
+                ?path,
+                "a job returned `Ok`; it runs nowhere for as long as this replica keeps the leadership"
+            );
+            return pending().await;
+        };
         let pause = back_off.lock().after(began.elapsed());
-        tracing::warn!(error = ?error.to_string(), ?pause, "a job has failed; it will be restarted after a backoff");
+        tracing::warn!(?path, error = ?error.to_string(), ?pause, "a job has failed; it will be restarted after a backoff");
         client.report(ShardEvent::JobFailed);
         // The pause is within the term, so that many replicas together do not try more often than one.
         sleep(pause).await;
     };
+    let dropped = || drains.is_cancelled().then_some("the replica shut down");
+    let reasons = EndReasons { returned: "the job failed", dropped: &dropped };
     loop {
-        leadership.lead(run).await?;
+        leadership.lead_with(Some(&reasons), run).await?;
     }
 }
 

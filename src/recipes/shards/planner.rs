@@ -26,7 +26,7 @@ impl Shards {
                 failed => failed,
             }
         };
-        planner.lead(plan).await?
+        planner.lead_with(None, plan).await?
     }
 
     async fn plan_in(&self, term: &Term) -> Result<Infallible, RecipeError> {

@@ -1,12 +1,12 @@
 use std::future::pending;
 
-use quorate::recipes::{Config, Lock, Semaphore, Shard, Shards};
+use quorate::recipes::{Config, Leadership, Lock, Semaphore, Shard, Shards, contenders};
 use quorate::service::{BoxError, SessionScope};
 use quorate_sim::World;
 use tokio::time::sleep;
 use tracing::{Instrument as _, Level};
 
-use super::support::{Log, check, seconds, start};
+use super::support::{App, Log, check, seconds, start};
 
 #[test]
 fn shard_runs_in_its_span_and_a_failed_task_is_logged_with_its_origin() {
@@ -65,5 +65,38 @@ fn each_valid_version_of_a_configuration_is_logged_without_its_value() {
         log.assert_count(&["/password", "version=0"], 0);
         log.assert_count(&["/password", "version=1"], 1);
         log.assert_count(&["sesame"], 0);
+    });
+}
+
+#[test]
+fn each_term_is_logged_with_the_reason_for_its_end() {
+    check(0..2, async |world: World| {
+        let log = Log::start(Level::INFO);
+        let set_up = async |session: SessionScope| {
+            session.lead(Leadership::new(session.client(), "/job")?, async |_| Ok(()));
+            session.lead(Leadership::new(session.client(), "/broken")?, async |_| Err("no".into()));
+            Ok(())
+        };
+        let apps: [App; 3] = start(&world, set_up).await;
+        let holder = async || {
+            world.sleep(seconds(5)).await;
+            let first = contenders(&apps[0].client(), "/job").await.unwrap().remove(0);
+            (apps.iter().find(|app| app.client().session_id() == Some(first.session)).unwrap(), first)
+        };
+        let (app, first) = holder().await;
+        log.assert_count(&["job{path=\"/job\"", "returned `Ok`"], 1);
+        app.client().delete(&first.path).await.unwrap();
+
+        let (app, _) = holder().await;
+        log.assert_count(&["term began", "/job", &format!("previous_session={}", first.session)], 1);
+        app.host.isolate();
+        world.sleep(seconds(15)).await;
+        app.host.rejoin();
+
+        holder().await.0.shut_down().await;
+        for reason in ["deleted the holder's znode", "the lease ran out", "the replica shut down"] {
+            log.assert_count(&["term ended", "/job", reason], 1);
+        }
+        assert!(log.count(&["term ended", "/broken", "the job failed"]) > 0);
     });
 }

@@ -1,0 +1,77 @@
+//! Reports the start and the end of a term.
+
+use crate::client::{Client, SessionState};
+use crate::types::{SessionId, ZnodePath, Zxid};
+
+use super::Guard;
+
+/// The reasons for the ends that a leadership cannot explain by itself.
+pub(crate) struct EndReasons<'a> {
+    /// Why the work returns.
+    pub(crate) returned: &'static str,
+    /// Why the future of `lead` is being dropped, if the caller knows.
+    pub(crate) dropped: &'a (dyn Fn() -> Option<&'static str> + Sync),
+}
+
+/// A term in progress. Dropping this reports its end.
+pub(super) struct TermLog<'a> {
+    client: &'a Client,
+    path: &'a ZnodePath,
+    token: Zxid,
+    session: SessionId,
+    reasons: &'a EndReasons<'a>,
+    end: TermEnd,
+}
+
+/// How a term has ended.
+#[derive(Clone, Copy)]
+pub(super) enum TermEnd {
+    Returned,
+    Removed,
+    LeaseLost,
+    Dropped,
+}
+
+impl<'a> TermLog<'a> {
+    /// `previous` is the session that this candidate has last waited for.
+    pub(super) fn begin(
+        client: &'a Client,
+        path: &'a ZnodePath,
+        guard: &Guard,
+        previous: Option<SessionId>,
+        reasons: &'a EndReasons<'a>,
+    ) -> Self {
+        let (token, session) = (guard.token(), guard.node().stat.ephemeral_owner);
+        let previous_session = previous.map(tracing::field::display);
+        tracing::info!(?path, %token, %session, previous_session, "a job's term began");
+        Self { client, path, token, session, reasons, end: TermEnd::Dropped }
+    }
+
+    pub(super) fn end(mut self, end: TermEnd) {
+        self.end = end;
+    }
+
+    fn reason(&self) -> &'static str {
+        if self.client.state() == SessionState::Expired {
+            return "the session expired";
+        }
+        if self.client.is_closing() {
+            return "the session was closed";
+        }
+        match self.end {
+            TermEnd::Dropped => (self.reasons.dropped)().unwrap_or("the application cancelled the job"),
+            TermEnd::Returned => self.reasons.returned,
+            TermEnd::Removed => "a different client deleted the holder's znode",
+            TermEnd::LeaseLost => {
+                "the lease ran out, because the process was paused or could not reach a quorum"
+            }
+        }
+    }
+}
+
+impl Drop for TermLog<'_> {
+    fn drop(&mut self) {
+        let (path, token, session, reason) = (self.path, self.token, self.session, self.reason());
+        tracing::info!(?path, %token, %session, reason, "a job's term ended");
+    }
+}
