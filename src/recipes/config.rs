@@ -9,7 +9,7 @@ use futures::stream::Stream;
 use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 
-use crate::client::{Background, Client, FrozenWarning, NodeData, SessionState};
+use crate::client::{Background, Client, FrozenWarning, NodeData, SessionState, UpdateGuard};
 use crate::peer::EnsembleProblem;
 use crate::types::ZnodePath;
 
@@ -56,6 +56,9 @@ pub struct Config<T> {
 impl<T: DeserializeOwned> Config<T> {
     /// Reads the configuration at `path`. The value is `initial` until the node exists.
     ///
+    /// **The value is updated only while you poll the returned stream.** If you do not need the stream, use [`follow`](Self::follow).
+    /// After `let (config, _) = Config::open(…)`, the value never changes, and a later `get` logs a warning.
+    ///
     /// # Errors
     ///
     /// Returns an error if the path is invalid, the data cannot be decoded, the client may not read it, or the session
@@ -90,8 +93,9 @@ impl<T: DeserializeOwned> Config<T> {
         };
         let current = Arc::new(Mutex::new(Arc::new(value)));
         let frozen = FrozenWarning::new(client, "Config", &source.path);
+        let _guard = UpdateGuard(Arc::clone(&frozen));
         let config = Self { current: Arc::clone(&current), frozen, _updating: None };
-        Ok((config, ConfigChanges { current, changes, first_error, source }))
+        Ok((config, ConfigChanges { current, changes, first_error, source, _guard }))
     }
 
     /// Like [`open_or_initial`](Self::open_or_initial), but the value keeps itself up to date as long as the session lives.
@@ -156,6 +160,7 @@ pub struct ConfigChanges<T> {
     /// Why the data could not be decoded at the start, until that is reported.
     first_error: Option<RecipeError>,
     source: Source,
+    _guard: UpdateGuard,
 }
 
 impl<T: DeserializeOwned> ConfigChanges<T> {

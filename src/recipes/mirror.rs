@@ -8,7 +8,7 @@ use std::task::{Context, Poll, ready};
 use futures::stream::{self, Stream};
 use parking_lot::Mutex;
 
-use crate::client::{Client, FrozenWarning, NodeData, SessionState};
+use crate::client::{Client, FrozenWarning, NodeData, SessionState, UpdateGuard};
 use crate::node::SpinGuard;
 use crate::types::ZnodePath;
 
@@ -148,7 +148,11 @@ impl Mirror {
             let change = updater.next().await?;
             Ok(Some((change, updater)))
         });
-        let changes = MirrorChanges { changes: Box::pin(changes), spin_guard: SpinGuard::default() };
+        let changes = MirrorChanges {
+            changes: Box::pin(changes),
+            spin_guard: SpinGuard::default(),
+            _guard: UpdateGuard(Arc::clone(&frozen)),
+        };
         Ok((Self { client: client.clone(), copy, frozen }, changes))
     }
 }
@@ -157,11 +161,12 @@ impl Mirror {
 /// reports it.
 ///
 /// The stream ends with an error, usually because the session has ended. The mirror then keeps its last state. Dropping
-/// the stream removes its watch.
+/// the stream removes its watch, and reading the mirror more than a second after that logs a warning.
 #[must_use = "the mirror is only updated while its changes are polled"]
 pub struct MirrorChanges {
     changes: Pin<Box<dyn Stream<Item = Result<MirrorChange, RecipeError>> + Send>>,
     spin_guard: SpinGuard,
+    _guard: UpdateGuard,
 }
 
 impl MirrorChanges {

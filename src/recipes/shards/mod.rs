@@ -91,6 +91,7 @@ struct Local {
     owned: BTreeMap<u32, Shard>,
     /// How many shards have moved although a request still had them.
     forced_moves: u64,
+    has_warned_of_grace: bool,
 }
 
 impl Shards {

@@ -4,6 +4,7 @@ use std::future::pending;
 use std::panic::resume_unwind;
 use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures::channel::{mpsc, oneshot};
@@ -34,6 +35,8 @@ pub struct Shard {
     number: u32,
     node: Created,
     moving: Moving,
+    /// Whether the application has waited for the move, and so has something to do after it.
+    is_move_awaited: Arc<AtomicBool>,
     /// Shared by the requests that have this shard from a router.
     _request: Option<Arc<Signal>>,
 }
@@ -69,7 +72,16 @@ impl Shard {
 
     /// Waits until the shard is to be handed over. That happens when its work ends, at the latest after the
     /// [grace](Shards::grace).
+    ///
+    /// **Set a grace if you save state after this call.** The default is zero, so the work is dropped at its next `await`, and a
+    /// warning is logged.
     pub async fn moving(&self) {
+        self.is_move_awaited.store(true, Ordering::Relaxed);
+        self.until_moving().await;
+    }
+
+    /// Like [`moving`](Self::moving), for the recipe's own use.
+    pub(super) async fn until_moving(&self) {
         let _never_sent = self.moving.clone().await;
     }
 
@@ -201,10 +213,22 @@ impl Shards {
     ) {
         let ((request, requests_ended), (draining, drained)) = (oneshot::channel(), oneshot::channel());
         let (client, node) = (self.client.clone(), guard.node().clone());
-        let shard = Shard { client, number, node, moving: drained.shared(), _request: None };
+        let shard = Shard {
+            client,
+            number,
+            node,
+            moving: drained.shared(),
+            is_move_awaited: Arc::default(),
+            _request: None,
+        };
         let listed = Listed::new(
             self,
-            Shard { moving: moving.clone(), _request: Some(Arc::new(request)), ..shard.clone() },
+            Shard {
+                moving: moving.clone(),
+                is_move_awaited: Arc::default(),
+                _request: Some(Arc::new(request)),
+                ..shard.clone()
+            },
         );
         let drain = async {
             let _never_sent = moving.clone().await;
@@ -225,9 +249,10 @@ impl Shards {
             if self.awaits_work {
                 return pending().await;
             }
-            shard.moving().await;
+            shard.until_moving().await;
             let clock = self.client.clock();
             clock.sleep_until(clock.now().time + self.grace).await;
+            self.warn_of_missing_grace(&shard);
         };
         let working = async {
             let work = pin!(work(shard.clone()));
@@ -235,6 +260,21 @@ impl Shards {
         };
         let span = tracing::info_span!("shard", path = ?self.path, number, token = %shard.token());
         join(drain, working.instrument(span)).await;
+    }
+
+    /// Warns once if work that is dropped unfinished has waited for the move, but had no time to react to it.
+    pub(super) fn warn_of_missing_grace(&self, shard: &Shard) {
+        if self.grace.is_zero()
+            && shard.is_move_awaited.load(Ordering::Relaxed)
+            && !std::mem::replace(&mut self.local.lock().has_warned_of_grace, true)
+        {
+            tracing::warn!(
+                path = ?self.path,
+                shard = shard.number,
+                "the work for a shard awaited `moving`, but was dropped before it finished, because the shards have no grace period. \
+                 Set one with `Shards::grace`"
+            );
+        }
     }
 
     /// Waits until the shard has no owner, and becomes its owner.

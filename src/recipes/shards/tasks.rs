@@ -46,7 +46,7 @@ impl Shards {
             let (work, stop) = (Arc::clone(&work), stop.clone());
             async move {
                 let gives_up = async {
-                    join(stop, shard.moving()).await;
+                    join(stop, shard.until_moving()).await;
                     sleep(self.grace.saturating_add(LINGER)).await;
                 };
                 select(pin!(self.supervise(shard.clone(), work)), pin!(gives_up)).await;
@@ -76,9 +76,12 @@ impl Shards {
             let ended = tokio::select! {
                 biased;
                 ended = &mut task => ended,
-                () = async { shard.moving().await; sleep(self.grace).await } => {
+                () = async { shard.until_moving().await; sleep(self.grace).await } => {
                     task.abort();
-                    return drop(task.await);
+                    if task.await.is_err_and(|error| error.is_cancelled()) {
+                        self.warn_of_missing_grace(&shard);
+                    }
+                    return;
                 }
             };
             let Err(error) = ended.unwrap_or_else(|panic| Err(panic.into())) else { return };
@@ -92,7 +95,7 @@ impl Shards {
                 "the work for a shard failed; restarting it after a backoff"
             );
             self.client.report(ShardEvent::Failed);
-            select(pin!(shard.moving()), pin!(sleep(pause))).await;
+            select(pin!(shard.until_moving()), pin!(sleep(pause))).await;
             if !shard.stays() && self.client.has_lease() {
                 return;
             }

@@ -1,6 +1,6 @@
 use std::future::pending;
 
-use quorate::recipes::{Config, Leadership, Lock, Semaphore, Shard, Shards, contenders};
+use quorate::recipes::{Config, Leadership, Lock, Mirror, Semaphore, Shard, Shards, contenders};
 use quorate::service::{BoxError, SessionScope};
 use quorate_sim::World;
 use tokio::time::sleep;
@@ -98,5 +98,49 @@ fn each_term_is_logged_with_the_reason_for_its_end() {
             log.assert_count(&["term ended", "/job", reason], 1);
         }
         assert!(log.count(&["term ended", "/broken", "the job failed"]) > 0);
+    });
+}
+
+#[test]
+fn copy_without_its_changes_warns_once_unless_it_is_a_snapshot() {
+    quorate_sim::check(0..1, async |world: World| {
+        let log = Log::start(Level::WARN);
+        let client = world.client();
+        let (config, _) = Config::open(&client, "/a", 0).await.unwrap();
+        let (mirror, _) = Mirror::of_tree(&client, "/b").await.unwrap();
+        let followed = Config::follow(&client, "/c", 0).await.unwrap();
+        for warnings in [0, 2, 2] {
+            drop((config.get(), mirror.nodes(), followed.get()));
+            log.assert_count(&["stream of changes was dropped"], warnings);
+            world.sleep(seconds(2)).await;
+        }
+    });
+}
+
+#[test]
+fn flush_without_a_grace_period_warns_once() {
+    async fn flush(shard: Shard) -> Result<(), BoxError> {
+        shard.moving().await;
+        sleep(seconds(1)).await;
+        Ok(())
+    }
+    check(0..1, async |world: World| {
+        let log = Log::start(Level::WARN);
+        let set_up = async |session: SessionScope| {
+            let shards = |path| Shards::new(session.client(), path, 3);
+            shards("/inline")?
+                .serve_until("here", sleep(seconds(1)), async |shard| drop(flush(shard).await))
+                .await?;
+            session.serve_shards(shards("/tasks")?, "here", flush).await?;
+            session.serve_shards(shards("/with-grace")?.grace(seconds(2)), "here", flush).await?;
+            session.serve_shards(shards("/no-flush")?, "here", |_| pending()).await?;
+            Ok(())
+        };
+        let [app] = start(&world, set_up).await;
+        world.sleep(seconds(1)).await;
+        app.shut_down().await;
+        for (path, warnings) in [("/inline", 1), ("/tasks", 1), ("/with-grace", 0), ("/no-flush", 0)] {
+            log.assert_count(&[path, "no grace period"], warnings);
+        }
     });
 }
