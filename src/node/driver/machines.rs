@@ -73,10 +73,12 @@ impl Driver {
             } = status;
             let last = log.last.insert(name.clone(), status.clone());
             if last.as_ref().is_none_or(|last| last.version != version) {
-                tracing::info!(
-                    %server, machine = ?name, ?version, newest_version,
+                let message = if version == Some(newest_version) {
+                    "a state machine's newest version is in effect"
+                } else {
                     "a state machine's newest version takes effect once all members support it"
-                );
+                };
+                tracing::info!(%server, machine = ?name, ?version, newest_version, "{message}");
             }
             if let Some(cause) = &status.second_copy_failure
                 && last.as_ref().is_none_or(|last| last.second_copy_failure.is_none())
