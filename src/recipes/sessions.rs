@@ -40,7 +40,8 @@ pub(super) const REOPEN_DELAY: Duration = Duration::from_millis(100);
 ///         membership.lost().await;
 ///     }
 /// };
-/// // `open` is, for example, `|| Client::connect("zk1:2181,zk2:2181")`.
+/// // `open` is, for example, `|| Client::connect("zk1:2181,zk2:2181")`, or with a secret
+/// // `|| Client::builder("app:7100").secret(&secret).into_future()`.
 /// let ended: Result<(), RecipeError> = across_sessions(open, work).await?;
 /// ended?;
 /// # Ok(())
