@@ -9,10 +9,11 @@ use crate::backup::{self, BackupError, FoundingOptions};
 use crate::codec::CodecError;
 use crate::consensus::{Consensus, ConsensusMessage, Content};
 use crate::election::{Election, Pause, Vote};
-use crate::node::{Connection, Node, Requests};
+use crate::node::{Connection, Node, NodeStopped, Requests};
 use crate::peer::{self, Message, PeerConfig};
 use crate::storage::fs::FileSystem;
 use crate::storage::{self, FileStorageOptions};
+use crate::tree::Tree;
 use crate::types::{SessionId, Time, VersionRange, WallTime, Zxid};
 use crate::zab::Zab;
 
@@ -25,6 +26,9 @@ pub use crate::load::limits::ZOOKEEPER_DECODING;
 pub use crate::node::expiry::ExpiryAlarm;
 pub use crate::node::frames::{FrameEncoder, decode_message};
 pub use crate::node::host_state::{CertificateDates, ShardEvent};
+pub use crate::node::work::report::{
+    EndedTerm, Failures, JobState, JobStatus, QueueStatus, ShardsStatus, TermStatus, WorkReport,
+};
 #[cfg(feature = "tokio-no-provider")]
 pub use crate::platform::{
     FileLocks, LockedFile, Platform, QuorumThread, StartingServer, simulated as simulated_platform,
@@ -95,6 +99,30 @@ pub async fn resources(node: &Node) -> Resources {
 #[must_use]
 pub fn shard_events(node: &Node, event: ShardEvent) -> u64 {
     node.host_state().count(event)
+}
+
+/// Returns the jobs, shards and queues of a server's own clients.
+#[must_use]
+pub fn own_work(node: &Node) -> WorkReport {
+    node.host_state().work.report()
+}
+
+/// Calls `read` with the server's tree. This needs neither a session nor a quorum, but the server waits for `read`, so keep it short.
+///
+/// # Errors
+///
+/// Returns an error if the server has stopped.
+pub async fn read_tree<T: Send + 'static>(
+    node: &Node,
+    read: impl FnOnce(&Tree) -> T + Send + 'static,
+) -> Result<T, NodeStopped> {
+    node.read_tree(read).await
+}
+
+/// Returns the names of a leadership's candidates among `children`, with the leader first.
+#[must_use]
+pub fn candidates(children: &[Box<str>]) -> Vec<&str> {
+    crate::recipes::candidates(children)
 }
 
 /// Lets the client of `relay` read directly from the server of `requests`. The relay must pass on all deliveries in order.

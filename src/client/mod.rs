@@ -68,7 +68,7 @@ use bytes::Bytes;
 use futures::channel::mpsc::{self, UnboundedSender};
 use futures::future::{BoxFuture, select};
 
-pub(crate) use crate::node::ShardEvent;
+pub(crate) use crate::node::{ShardEvent, work};
 pub use crate::types::digest_identity;
 pub(crate) use background::Background;
 pub use call::Call;
@@ -406,11 +406,20 @@ impl Client {
     #[cfg(feature = "tokio-no-provider")]
     pub(crate) fn report_to(&self, server: &Arc<HostState>) {
         self.handle.host_state.get_or_init(|| Arc::clone(server));
+        server.work.add_client(Arc::<Shared>::downgrade(&self.handle.shared));
     }
 
     /// Returns the place for reports to the server that has started this client.
     pub(crate) fn host_state(&self) -> Option<Arc<HostState>> {
         self.handle.host_state.get().cloned()
+    }
+
+    /// Returns the status of some work in the registry of this client's server. Without one, nobody reads the result.
+    pub(crate) fn track<T: Default>(
+        &self,
+        find: impl FnOnce(&work::WorkRegistry) -> Option<work::Tracked<T>>,
+    ) -> work::Tracked<T> {
+        self.handle.host_state.get().and_then(|server| find(&server.work)).unwrap_or_default()
     }
 
     pub(crate) fn report(&self, event: ShardEvent) {

@@ -15,6 +15,7 @@ use super::window::CallWindow;
 
 use crate::load::limits::{DIRECT_READ_WORK, TIME_SLICE};
 use crate::load::{Budget, Load};
+use crate::node::work::OwnClient;
 use crate::node::{Clock, DirectReader};
 use crate::peer::{ReadLevel, Reply, Request};
 use crate::types::{Password, SessionId, Time, Zxid};
@@ -78,6 +79,13 @@ struct StateListener {
     mailbox: Mailbox<SessionState>,
     /// Whether the reader is also woken when `valid_until` moves to an earlier time.
     follows_validity: bool,
+}
+
+impl OwnClient for Shared {
+    fn live_session(&self) -> Option<SessionId> {
+        let (session, _) = self.session()?;
+        self.ended().is_none().then_some(session)
+    }
 }
 
 impl Shared {

@@ -53,7 +53,7 @@ use crate::peer::{
 };
 use crate::storage::{self, Storage, StorageError};
 use crate::transport::Transport;
-use crate::tree::MemoryFault;
+use crate::tree::{MemoryFault, Tree};
 use crate::types::{ClientId, Now, ServerId, Time, WriteBatch};
 
 /// How many turns the driver runs in one poll before it yields to the executor.
@@ -87,8 +87,18 @@ pub(super) enum Command {
     OfferMembers(crate::types::Zxid, crate::peer::Ensemble),
     #[cfg(feature = "tokio-no-provider")]
     Reroute(ServerId, String),
+    ReadTree(TreeReader),
     FlipBit(MemoryFault),
     Shutdown,
+}
+
+/// A function that looks at the tree, and sends its result to its caller.
+pub(super) struct TreeReader(pub(super) Box<dyn FnOnce(&Tree) + Send>);
+
+impl std::fmt::Debug for TreeReader {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("TreeReader").finish_non_exhaustive()
+    }
 }
 
 /// A caller that waits for a status that is not the same as the `known` one.
@@ -310,6 +320,11 @@ impl Driver {
                 }
                 #[cfg(feature = "tokio-no-provider")]
                 Poll::Ready(Some(Command::Reroute(server, address))) => self.peer.reroute(server, address),
+                Poll::Ready(Some(Command::ReadTree(TreeReader(read)))) => {
+                    read(self.peer.tree());
+                    // A read can visit a thousand nodes, so a turn has only one.
+                    return true;
+                }
                 Poll::Ready(Some(Command::FlipBit(fault))) => self.peer.flip_bit(&fault),
                 Poll::Ready(Some(Command::Shutdown) | None) => {
                     tracing::info!(server = %self.server, "the server is shutting down");

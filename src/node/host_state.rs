@@ -7,6 +7,7 @@ use std::sync::{Arc, OnceLock, Weak};
 use bytes::Bytes;
 use parking_lot::Mutex;
 
+use super::work::WorkRegistry;
 use crate::peer::EnsembleProblem;
 use crate::types::ZnodePath;
 
@@ -26,6 +27,7 @@ pub(crate) struct HostState {
     certificates: Mutex<BTreeMap<&'static str, CertificateDates>>,
     /// The last good data of the configurations whose sessions have expired, for their successors.
     pub(crate) expired_configs: Mutex<BTreeMap<ZnodePath, Bytes>>,
+    pub(crate) work: WorkRegistry,
 }
 
 /// The next dates that matter for a set of certificates, in seconds since 1970.

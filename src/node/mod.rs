@@ -36,6 +36,7 @@ mod stored_state;
 #[cfg(test)]
 mod tests;
 mod unsent;
+pub(crate) mod work;
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -71,7 +72,7 @@ pub(crate) use stored_state::{StatePart, StateReader, StoredState};
 
 use cluster_guard::ClusterGuard;
 use direct::Readable;
-use driver::{Command, Driver, StateRead, StatusWaiter};
+use driver::{Command, Driver, StateRead, StatusWaiter, TreeReader};
 use idle::IdleDriver;
 use unsent::Budget;
 
@@ -294,6 +295,13 @@ impl Node {
 
     pub(crate) async fn why_not_serving(&self) -> Result<Option<NotServing>, NodeStopped> {
         self.ask(Command::WhyNotServing).await
+    }
+
+    pub(crate) async fn read_tree<T: Send + 'static>(
+        &self,
+        read: impl FnOnce(&crate::tree::Tree) -> T + Send + 'static,
+    ) -> Result<T, NodeStopped> {
+        self.ask(|answer| Command::ReadTree(TreeReader(Box::new(|tree| drop(answer.send(read(tree))))))).await
     }
 
     pub(crate) fn host_state(&self) -> &Arc<HostState> {

@@ -6,6 +6,8 @@ use futures::FutureExt as _;
 use futures::future::select;
 use tracing::Instrument as _;
 
+use crate::client::work::Tracked;
+use crate::client::work::report::JobStatus;
 use crate::client::{Client, Created, Multi, OneShotWatch, TaskKind};
 use crate::types::{PathError, WriteResult, ZnodePath, Zxid};
 
@@ -121,6 +123,7 @@ impl Leadership {
         mut work: impl FnMut(Term) -> F,
     ) -> Result<T, RecipeError> {
         let Lock { client, path, .. } = &self.lock;
+        let _listed = reasons.map(|_| self.status());
         loop {
             let (guard, previous) =
                 match retry_until_capacity(client, || self.lock.take_over(Kind::Candidate)).await {
@@ -153,6 +156,10 @@ impl Leadership {
                 return Ok(result);
             }
         }
+    }
+
+    pub(crate) fn status(&self) -> Tracked<JobStatus> {
+        self.lock.client.track(|work| work.jobs.track(&self.lock.path))
     }
 
     #[cfg(feature = "tokio-no-provider")]
@@ -280,4 +287,9 @@ impl Leaders {
             }
         }
     }
+}
+
+/// Returns the candidates among the `children` of a leadership's node, with the leader first.
+pub(crate) fn candidates(children: &[Box<str>]) -> Vec<&str> {
+    sorted(children, LOCK).into_iter().map(|(_, name)| name).collect()
 }

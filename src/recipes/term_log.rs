@@ -1,5 +1,7 @@
-//! Reports the start and the end of a term.
+//! Reports the start and the end of a term, in the log and for the admin page.
 
+use crate::client::work::Tracked;
+use crate::client::work::report::{EndedTerm, JobState, JobStatus, TermStatus};
 use crate::client::{Client, SessionState};
 use crate::types::{SessionId, ZnodePath, Zxid};
 
@@ -20,6 +22,7 @@ pub(super) struct TermLog<'a> {
     token: Zxid,
     session: SessionId,
     reasons: &'a EndReasons<'a>,
+    status: Tracked<JobStatus>,
     end: TermEnd,
 }
 
@@ -44,7 +47,9 @@ impl<'a> TermLog<'a> {
         let (token, session) = (guard.token(), guard.node().stat.ephemeral_owner);
         let previous_session = previous.map(tracing::field::display);
         tracing::info!(?path, %token, %session, previous_session, "a job's term began");
-        Self { client, path, token, session, reasons, end: TermEnd::Dropped }
+        let (status, began) = (client.track(|work| work.jobs.track(path)), client.clock().now().wall);
+        status.lock().term = Some(TermStatus { token, began, previous, state: JobState::Running });
+        Self { client, path, token, session, reasons, status, end: TermEnd::Dropped }
     }
 
     pub(super) fn end(mut self, end: TermEnd) {
@@ -73,5 +78,10 @@ impl Drop for TermLog<'_> {
     fn drop(&mut self) {
         let (path, token, session, reason) = (self.path, self.token, self.session, self.reason());
         tracing::info!(?path, %token, %session, reason, "a job's term ended");
+        let at = self.client.clock().now().wall;
+        let mut status = self.status.lock();
+        // A second candidate in this process may already be leading.
+        status.term.take_if(|term| term.token == token);
+        status.ended = Some(EndedTerm { session, at, reason: reason.to_owned() });
     }
 }

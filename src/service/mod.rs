@@ -40,7 +40,7 @@ use tokio_util::sync::CancellationToken;
 
 use self::session::Tasks;
 use self::shutdown::Drain;
-use self::work::catching;
+use self::work::{Declared, catching};
 use crate::client::{Client, SessionState};
 use crate::node::{Node, NodeConnector};
 use crate::recipes::BackOff;
@@ -66,6 +66,7 @@ struct State<T> {
     node: Option<NodeConnector>,
     certificates: Weak<Certificates>,
     session: Option<Session<T>>,
+    declared: Declared,
     phase: Phase,
     /// Whether the last call of `run` has returned, or was dropped.
     has_ended: bool,
@@ -111,6 +112,7 @@ impl<T> ServiceHandle<T> {
             node: None,
             certificates: Weak::new(),
             session: None,
+            declared: Declared::default(),
             phase: Phase::Serving,
             has_ended: false,
             requests: Arc::default(),
@@ -291,11 +293,13 @@ impl<T: Send + Sync + 'static> ServiceHandle<T> {
         stopping: CancellationToken,
     ) -> Result<End, BoxError> {
         let (_published, is_set_up) = (Published(self), tasks.phases.is_set_up.clone());
+        let declared = Arc::clone(&tasks.declared);
         let serving = async {
             let objects = Arc::new(setting_up.await?);
             client.connected().await?;
             self.0.write().session =
                 Some(Session { client: client.clone(), objects, clients: Arc::default() });
+            self.0.write().declared = declared;
             is_set_up.cancel();
             let mut states = client.states();
             loop {

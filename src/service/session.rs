@@ -18,7 +18,7 @@ use tokio_util::task::AbortOnDropHandle;
 use tracing::Instrument as _;
 
 use super::BoxError;
-use super::work::{self, Phases, Work};
+use super::work::{self, Declared, Phases, Work};
 use crate::client::{Client, TaskKind};
 use crate::recipes::{Item, Leadership, Queue, RecipeError, Router, Shard, Shards, Term};
 
@@ -34,6 +34,7 @@ type Task = AbortOnDropHandle<Result<(), BoxError>>;
 pub struct SessionScope {
     client: Client,
     phases: Phases,
+    declared: Declared,
     /// The service's runtime. It runs the tasks of callers that have none.
     runtime: Handle,
     /// Each with whether it ends by itself at the shutdown.
@@ -43,6 +44,7 @@ pub struct SessionScope {
 /// The tasks of a session. Dropping this aborts them.
 pub(super) struct Tasks {
     pub(super) phases: Phases,
+    pub(super) declared: Declared,
     new: mpsc::UnboundedReceiver<(Task, bool)>,
     members: FuturesUnordered<Task>,
     others: FuturesUnordered<Task>,
@@ -52,9 +54,15 @@ impl SessionScope {
     pub(super) fn new(client: Client) -> (Self, Tasks) {
         let (tasks, new) = mpsc::unbounded();
         let (members, others) = Default::default();
-        let phases = Phases::default();
-        let scope = Self { client, phases: phases.clone(), runtime: Handle::current(), tasks };
-        (scope, Tasks { phases, new, members, others })
+        let (phases, declared) = (Phases::default(), Declared::default());
+        let scope = Self {
+            client,
+            phases: phases.clone(),
+            declared: Arc::clone(&declared),
+            runtime: Handle::current(),
+            tasks,
+        };
+        (scope, Tasks { phases, declared, new, members, others })
     }
 
     /// Returns this session's client.
@@ -187,6 +195,7 @@ impl SessionScope {
     }
 
     fn add_job(&self, leadership: Leadership, job: Work<Term>) {
+        self.declared.lock().push(leadership.status());
         let candidate = work::lead(self.client.clone(), leadership, job, self.phases.drains.clone());
         self.add(TaskKind::Recipe, candidate.boxed(), false);
     }
@@ -204,6 +213,7 @@ impl SessionScope {
     ) -> BoxFuture<'_, Result<Router, RecipeError>> {
         Box::pin(async move {
             let router = shards.router().await?;
+            self.declared.lock().push(shards.status());
             self.add(TaskKind::Recipe, work::serve(shards, address, work, self.phases.clone()).boxed(), true);
             Ok(router)
         })

@@ -1,5 +1,6 @@
 //! The work of a session that outlives the host's mistakes: singleton jobs, consumers, and the membership in shards.
 
+use std::any::Any;
 use std::future::pending;
 use std::panic::{AssertUnwindSafe, Location, resume_unwind};
 use std::sync::Arc;
@@ -12,6 +13,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use super::BoxError;
+use crate::client::work::report::JobState;
 use crate::client::{Client, ShardEvent, TaskKind};
 use crate::machine::panic_message;
 use crate::recipes::{BackOff, EndReasons, Item, Leadership, OtherMembers, Queue, Shard, Shards, Term};
@@ -27,6 +29,10 @@ const TRIALS_BESIDE_UNREADY: u64 = 16;
 
 /// Code of the host, for a shard, a term or an item.
 pub(super) type Work<T> = Arc<dyn Fn(T) -> BoxFuture<'static, Result<(), BoxError>> + Send + Sync>;
+
+/// The statuses of a session's jobs and shards. The service keeps them until the next session is set up, so that work which then runs
+/// nowhere does not vanish from the metrics.
+pub(super) type Declared = Arc<parking_lot::Mutex<Vec<Arc<dyn Any + Send + Sync>>>>;
 
 /// How far a session has come in its set-up and its shutdown.
 #[derive(Clone, Debug, Default)]
@@ -49,6 +55,12 @@ pub(super) async fn lead(
 ) -> Result<(), BoxError> {
     let back_off = parking_lot::Mutex::new(BackOff::default());
     let (client, job, back_off, path) = (&client, &job, &back_off, leadership.path());
+    let status = &leadership.status();
+    let enter = move |state| {
+        if let Some(term) = &mut status.lock().term {
+            term.state = state;
+        }
+    };
     let run = move |term| async move {
         let began = Instant::now();
         let Err(error) = catching(async { job(term).await }).await else {
@@ -56,11 +68,14 @@ pub(super) async fn lead(
                 ?path,
                 "a job returned `Ok`; it runs nowhere for as long as this replica keeps the leadership"
             );
+            enter(JobState::Returned);
             return pending().await;
         };
         let pause = back_off.lock().after(began.elapsed());
         tracing::warn!(?path, error = ?error.to_string(), ?pause, "a job has failed; it will be restarted after a backoff");
         client.report(ShardEvent::JobFailed);
+        enter(JobState::Failed);
+        status.lock().failures.add(client.clock().now().wall);
         // The pause is within the term, so that many replicas together do not try more often than one.
         sleep(pause).await;
     };

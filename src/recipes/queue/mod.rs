@@ -6,6 +6,8 @@ mod supervisor;
 
 use std::time::Duration;
 
+use crate::client::work::Tracked;
+use crate::client::work::report::QueueStatus;
 use crate::client::{Client, Multi};
 use crate::types::{CreateMode, ErrorCode, ExpectedVersion, PathError, ZnodePath};
 
@@ -104,6 +106,7 @@ impl Queue {
     /// Returns [`Full`](RecipeError::Full) if the queue has as many items as its bound allows. Returns an error if the
     /// session ends or the servers refuse a request.
     pub async fn put(&self, data: impl AsRef<[u8]>) -> Result<(), RecipeError> {
+        self.track();
         let path = self.new_entry(self.priority.into(), self.delay)?;
         let Some(bound) = self.bound else {
             return Ok(self
@@ -162,7 +165,13 @@ impl Queue {
     /// Returns a consumer. No request is sent until its first use.
     #[must_use]
     pub fn consumer(&self) -> Consumer {
+        self.track();
         Consumer::new(self.clone())
+    }
+
+    /// Lists the queue in the metrics and on the admin page, and returns its status there.
+    fn track(&self) -> Tracked<QueueStatus> {
+        self.client.track(|work| work.queues.track(&self.path))
     }
 
     /// Returns the path for a new item, without its sequence number.

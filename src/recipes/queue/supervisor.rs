@@ -108,8 +108,11 @@ impl Supervisor {
 
     async fn retry_later(&mut self, claim: Arc<Claim>, error: String) {
         let (item, delay) = (&claim.path, next_delay(&claim));
+        let status = self.queue.track();
+        status.lock().failures.add(self.queue.client.clock().now().wall);
         match claim.put_back(delay).await {
             Ok(retry_as) => {
+                status.lock().add_retry(item.name(), retry_as.name());
                 tracing::warn!(
                     ?item,
                     ?error,
@@ -126,6 +129,7 @@ impl Supervisor {
                 );
             }
             Err(cause) => {
+                status.lock().add_retry(item.name(), item.name());
                 tracing::warn!(
                     ?item,
                     ?error,

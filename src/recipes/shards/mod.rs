@@ -37,6 +37,8 @@ use twox_hash::XxHash3_64;
 use super::RecipeError;
 use super::place::retry_until_capacity;
 use super::sessions::{ENDING_PATIENCE, give_up};
+use crate::client::work::Tracked;
+use crate::client::work::report::ShardsStatus;
 use crate::client::{Client, ShardEvent};
 use crate::types::{ErrorCode, PathError, SessionId, ZnodePath};
 
@@ -191,6 +193,7 @@ impl Shards {
             Either::Right((session, _)) => session?,
         };
         self.client.report(ShardEvent::Joined);
+        let _listed = self.status();
         self.local.lock().addresses.insert(address.clone());
         let member = target::Member { session, address };
         let (attendance, plans, _duties) = self.start_member(&member);
@@ -258,6 +261,10 @@ impl Shards {
             Ok(())
         };
         retry_until_capacity(&self.client, create).await
+    }
+
+    pub(crate) fn status(&self) -> Tracked<ShardsStatus> {
+        self.client.track(|work| work.shards.track(&self.path))
     }
 
     fn node(&self, name: &str) -> Result<ZnodePath, PathError> {

@@ -95,6 +95,7 @@ impl Shards {
                 "the work for a shard failed; restarting it after a backoff"
             );
             self.client.report(ShardEvent::Failed);
+            self.status().lock().add_failure(shard.number(), self.client.clock().now().wall);
             select(pin!(shard.until_moving()), pin!(sleep(pause))).await;
             if !shard.stays() && self.client.has_lease() {
                 return;
