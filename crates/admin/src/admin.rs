@@ -11,8 +11,8 @@ use quorate::{Now, Time};
 
 use crate::browser::{BrowseError, Browser};
 use crate::facts::Facts;
-use crate::metrics;
 use crate::observe::{Counters, History};
+use crate::{metrics, work};
 
 /// The time between two samples of the history.
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
@@ -79,6 +79,7 @@ impl AdminService {
         let mut all = metrics::collect(&facts);
         let (node, _) = self.server()?;
         all.extend(metrics::shard_metrics(&node));
+        all.extend(work::metrics::collect(&node, &facts).await?);
         let free = quorate::hooks::free_bytes(&node).await;
         all.extend(free.map(|free| {
             metrics::gauge("free_disk_bytes", "Free bytes on the disk of the data", free as f64)

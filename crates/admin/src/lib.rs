@@ -38,6 +38,7 @@ mod json;
 mod metrics;
 pub mod observe;
 mod routes;
+mod work;
 
 pub use admin::AdminService;
 

@@ -1,3 +1,4 @@
+use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
 use quorate::hooks::{CertificateDates, ShardEvent, shard_events};
@@ -26,6 +27,8 @@ enum Measure {
     ByServer(Vec<(ServerId, f64)>),
     /// A gauge that is 1 with this reason as its label, or absent.
     Reason(Option<&'static str>),
+    /// A metric of this Prometheus type, with a value for each list of labels.
+    Labelled(&'static str, BTreeMap<String, f64>),
 }
 
 /// Returns all current metrics of a server.
@@ -46,6 +49,15 @@ pub fn gauge(name: &'static str, help: &'static str, value: f64) -> Metric {
 /// Returns a metric whose value only rises.
 pub fn counter(name: &'static str, help: &'static str, value: u64) -> Metric {
     Metric { name, help, value: Measure::Counter(value) }
+}
+
+pub(crate) fn labelled(
+    name: &'static str,
+    help: &'static str,
+    kind: &'static str,
+    values: BTreeMap<String, f64>,
+) -> Metric {
+    Metric { name, help, value: Measure::Labelled(kind, values) }
 }
 
 pub(crate) fn serving(is_serving: bool) -> Metric {
@@ -258,6 +270,7 @@ pub fn text(metrics: &[Metric]) -> String {
             Measure::Gauge(_) | Measure::ByServer(_) | Measure::Reason(_) => "gauge",
             Measure::Counter(_) => "counter",
             Measure::Summary(_) => "summary",
+            Measure::Labelled(kind, _) => kind,
         };
         // Writing to a string does not fail.
         let _ = writeln!(text, "# HELP {name} {help}\n# TYPE {name} {kind}");
@@ -266,6 +279,9 @@ pub fn text(metrics: &[Metric]) -> String {
             Measure::Counter(value) => writeln!(text, "{name} {value}"),
             Measure::Reason(Some(reason)) => writeln!(text, "{name}{{reason=\"{reason}\"}} 1"),
             Measure::Reason(None) => Ok(()),
+            Measure::Labelled(_, values) => {
+                values.iter().try_for_each(|(labels, value)| writeln!(text, "{name}{{{labels}}} {value}"))
+            }
             Measure::ByServer(values) => values
                 .iter()
                 .try_for_each(|(server, value)| writeln!(text, "{name}{{server=\"{server}\"}} {value}")),
@@ -287,6 +303,8 @@ pub fn json(metrics: &[Metric]) -> Map<String, Value> {
         match value {
             Measure::Gauge(value) => drop(map.insert((*name).to_owned(), json_number(*value))),
             Measure::Counter(value) => drop(map.insert((*name).to_owned(), json!(value))),
+            // Only embedded servers have these, and only the binary has that command.
+            Measure::Labelled(..) => {}
             Measure::Reason(reason) => {
                 map.extend(reason.map(|reason| (format!("{reason}_{name}"), json!(1))))
             }

@@ -1,6 +1,8 @@
 //! The service, mounted in a router of axum.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+mod work;
+
 use std::sync::Arc;
 
 use axum::Router;

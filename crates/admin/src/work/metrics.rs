@@ -1,0 +1,129 @@
+//! The metrics of the work of this server's own clients, by path.
+
+use std::collections::BTreeMap;
+
+use quorate::hooks::{Failures, JobState, own_work};
+use quorate::node::{Node, NodeStopped};
+
+use super::nodes::{Access, read};
+use crate::facts::Facts;
+use crate::metrics::{Metric, labelled};
+
+/// The label for all paths that an ACL protects. They are summed, so that their alerts fire without naming them.
+const PROTECTED: &str = "(protected)";
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Family {
+    name: &'static str,
+    kind: &'static str,
+    help: &'static str,
+}
+
+const JOB_RUNNING: Family = Family {
+    name: "work_job_running",
+    kind: "gauge",
+    help: "1 while this process runs the job, or waits for its next run",
+};
+const JOB_RETURNED: Family = Family {
+    name: "work_job_returned",
+    kind: "gauge",
+    help: "1 while this process holds a job that has returned, and therefore runs nowhere",
+};
+const JOB_WITHOUT_HOLDER: Family =
+    Family { name: "work_job_without_holder", kind: "gauge", help: "1 while no process holds the job" };
+const JOB_OVERDUE: Family = Family {
+    name: "work_job_overdue",
+    kind: "gauge",
+    help: "1 while a run is incomplete a period and a minute after its due time",
+};
+const JOB_DUE_TIME: Family = Family {
+    name: "work_job_due_time",
+    kind: "gauge",
+    help: "When the first incomplete run of a periodic job is due, in seconds since 1970",
+};
+const SHARDS_UNOWNED: Family =
+    Family { name: "work_shards_unowned", kind: "gauge", help: "Shards that no process owns" };
+const QUEUE_DEPTH: Family = Family {
+    name: "work_queue_depth",
+    kind: "gauge",
+    help: "Items in the queue, including those that are delayed or in progress",
+};
+const FAILURES: Family = Family {
+    name: "work_failure_count",
+    kind: "counter",
+    help: "Errors and panics in this process; `kind` is `job`, `shards` or `queue`",
+};
+
+pub(crate) async fn collect(node: &Node, facts: &Facts) -> Result<Vec<Metric>, NodeStopped> {
+    let work = own_work(node);
+    let mut own = Samples::default();
+    let mut of_tree = Samples::default();
+    for (path, status) in &work.jobs {
+        let (label, job) = match read(node, path, Access::Anyone, |nodes| nodes.job()).await? {
+            None => (PROTECTED, read(node, path, Access::Superuser, |nodes| nodes.job()).await?),
+            job => (path.as_str(), job),
+        };
+        let state = status.term.as_ref().map(|term| term.state);
+        own.add(JOB_RUNNING, label, state == Some(JobState::Running));
+        own.add(JOB_RETURNED, label, state == Some(JobState::Returned));
+        own.add_failures("job", label, status.failures);
+        let Some(job) = job else { continue };
+        of_tree.add(JOB_WITHOUT_HOLDER, label, job.holder.is_none());
+        of_tree.add(JOB_OVERDUE, label, job.is_overdue(facts.now.wall));
+        if let Some(schedule) = job.schedule
+            && label != PROTECTED
+        {
+            of_tree.add(JOB_DUE_TIME, label, schedule.due as f64 / 1e3);
+        }
+    }
+    for (path, status) in &work.shards {
+        let unowned = |access| read(node, path, access, |nodes| nodes.unowned_shards());
+        let (label, count) = match unowned(Access::Anyone).await? {
+            Some(count) => (path.as_str(), count),
+            None => (PROTECTED, unowned(Access::Superuser).await?.unwrap_or(0).min(1)),
+        };
+        own.add_failures("shards", label, status.failures);
+        of_tree.add(SHARDS_UNOWNED, label, count);
+    }
+    for (path, status) in &work.queues {
+        match read(node, path, Access::Anyone, |nodes| nodes.queue_depth()).await? {
+            Some(depth) => {
+                own.add_failures("queue", path.as_str(), status.failures);
+                of_tree.add(QUEUE_DEPTH, path.as_str(), depth);
+            }
+            None => own.add_failures("queue", PROTECTED, status.failures),
+        }
+    }
+    // Otherwise the tree may be stale.
+    if facts.status.serving {
+        own.0.append(&mut of_tree.0);
+    }
+    Ok(own
+        .0
+        .into_iter()
+        .map(|(Family { name, kind, help }, values)| labelled(name, help, kind, values))
+        .collect())
+}
+
+/// The values of each metric, by their labels.
+#[derive(Default)]
+struct Samples(BTreeMap<Family, BTreeMap<String, f64>>);
+
+impl Samples {
+    fn add(&mut self, family: Family, path: &str, value: impl Into<f64>) {
+        *self.value(family, path_label(path)) += value.into();
+    }
+
+    fn add_failures(&mut self, kind: &str, path: &str, failures: Failures) {
+        *self.value(FAILURES, format!("kind=\"{kind}\",{}", path_label(path))) += failures.count as f64;
+    }
+
+    fn value(&mut self, family: Family, labels: String) -> &mut f64 {
+        self.0.entry(family).or_default().entry(labels).or_default()
+    }
+}
+
+/// Returns the label `path`, with the escapes of Prometheus' text format.
+fn path_label(path: &str) -> String {
+    format!("path=\"{}\"", path.replace('\\', r"\\").replace('"', "\\\"").replace('\n', r"\n"))
+}

@@ -1,0 +1,114 @@
+//! Reads the nodes of the recipes from the server's own tree. Each read is bounded, because the server waits for it.
+
+use quorate::client::NodeData;
+use quorate::hooks::{Schedule, candidates, read_tree};
+use quorate::node::{Node, NodeStopped};
+use quorate::recipes::Shards;
+use quorate::tree::Tree;
+use quorate::types::{Caller, Read, ReadResult};
+use quorate::{ErrorCode, Identity, SessionId, WallTime, ZnodePath};
+
+/// How many children of a job's node are read. They are listed in the order of their creation, so the holder is among the first.
+const MAX_CANDIDATES: u32 = 1_000;
+
+/// How long a run may outlast its period before it is overdue, in milliseconds. A short period must allow for a failover.
+const OVERDUE_MARGIN: i64 = 60_000;
+
+/// Whose permissions a read has.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Access {
+    Anyone,
+    Superuser,
+}
+
+/// The error of a read that an ACL forbids.
+pub(crate) struct Protected;
+
+/// The nodes at and below the path of one recipe.
+pub(crate) struct Nodes<'a> {
+    tree: &'a Tree,
+    caller: Caller,
+    path: &'a str,
+}
+
+/// Calls `read` for the nodes at `path`. Returns `None` if an ACL protects that path, one above it, or a node that `read` needs.
+pub(crate) async fn read<T: Send + 'static>(
+    node: &Node,
+    path: &ZnodePath,
+    access: Access,
+    read: impl FnOnce(&Nodes<'_>) -> Result<T, Protected> + Send + 'static,
+) -> Result<Option<T>, NodeStopped> {
+    let path = path.clone();
+    let read = move |tree: &Tree| {
+        let identities = match access {
+            Access::Anyone if !tree.is_public(path.as_str()) => return None,
+            Access::Anyone => Vec::new(),
+            Access::Superuser => vec![Identity::new("super", "")],
+        };
+        let nodes =
+            Nodes { tree, caller: Caller { session: SessionId::NONE, identities }, path: path.as_str() };
+        nodes.read(&Read::Exists { path: nodes.path.into() }).and_then(|_| read(&nodes)).ok()
+    };
+    read_tree(node, read).await
+}
+
+impl Nodes<'_> {
+    pub(super) fn job(&self) -> Result<JobNodes, Protected> {
+        let page = Read::ChildrenPage { path: self.path.into(), after: None, limit: MAX_CANDIDATES };
+        let children = match self.read(&page)? {
+            Some(ReadResult::ChildrenPage { names, .. }) => names,
+            _ => Vec::new(),
+        };
+        let holder = candidates(&children).first().map_or(Ok(None), |name| self.get(name))?;
+        let schedule = self.get(Schedule::NODE)?.and_then(|node| serde_json::from_slice(&node.bytes()).ok());
+        Ok(JobNodes { holder, schedule })
+    }
+
+    pub(super) fn shard_count(&self) -> Result<u32, Protected> {
+        let count = self.get("count")?.and_then(|node| node.text().ok()?.trim().parse().ok());
+        Ok(count.unwrap_or(0).min(Shards::MAX_COUNT))
+    }
+
+    pub(super) fn unowned_shards(&self) -> Result<u32, Protected> {
+        Ok(self.shard_count()?.saturating_sub(self.child_count("owners")?))
+    }
+
+    pub(super) fn queue_depth(&self) -> Result<u32, Protected> {
+        self.child_count("entries")
+    }
+
+    fn child_count(&self, below: &str) -> Result<u32, Protected> {
+        Ok(self.get(below)?.map_or(0, |node| node.stat.num_children.unsigned_abs()))
+    }
+
+    fn get(&self, below: &str) -> Result<Option<NodeData>, Protected> {
+        let path = format!("{}/{below}", self.path.trim_end_matches('/')).into();
+        Ok(match self.read(&Read::Get { path })? {
+            Some(ReadResult::Data { data, stat }) => Some(NodeData { data, stat }),
+            _ => None,
+        })
+    }
+
+    fn read(&self, read: &Read) -> Result<Option<ReadResult>, Protected> {
+        match self.tree.read(&self.caller, read) {
+            Err(ErrorCode::NoAuth) => Err(Protected),
+            found => Ok(found.ok()),
+        }
+    }
+}
+
+/// What the tree says about a job.
+pub(super) struct JobNodes {
+    pub(super) holder: Option<NodeData>,
+    /// `None` unless the job is periodic. An unreadable schedule makes the job fail, and is noticed that way.
+    pub(super) schedule: Option<Schedule>,
+}
+
+impl JobNodes {
+    /// Returns whether a run is still incomplete when the next one should have started.
+    pub(super) fn is_overdue(&self, now: WallTime) -> bool {
+        self.schedule.is_some_and(|Schedule { due, period, .. }| {
+            now.as_millis().saturating_sub(due) > period.saturating_add(OVERDUE_MARGIN)
+        })
+    }
+}
