@@ -98,3 +98,27 @@ groups:
         for: 30m
         labels: {severity: warning}
         annotations: {summary: "Scheduled backups fail. The log of the server says why."}
+      # The work of an embedded service. A long queue and a job that has returned can both be intended, so they have no alert.
+      - alert: QuorateJobWithoutHolder
+        expr: min by (namespace, job, app_kubernetes_io_instance, path) (work_job_without_holder and ignoring (path) quorate:up) > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations: {summary: "No replica holds the job. Check whether their set-up hangs, or their disks are full."}
+      - alert: QuorateJobOverdue
+        expr: min by (namespace, job, app_kubernetes_io_instance, path) (work_job_overdue and ignoring (path) quorate:up) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "A periodic job is more than a period late. The admin page names its replica."}
+      - alert: QuorateShardsWithoutOwner
+        expr: min by (namespace, job, app_kubernetes_io_instance, path) (work_shards_unowned and ignoring (path) quorate:up) > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations: {summary: "Some shards have no owner. The admin page shows which."}
+      - alert: QuorateCrashLoop
+        # The wait is longer than the window, so that one burst of failures raises no alert.
+        expr: >-
+          sum by (namespace, job, app_kubernetes_io_instance, kind, path)
+          (increase(work_failure_count{kind=~"job|shards"}[10m]) and ignoring (kind, path) quorate:up) > 3
+        for: 15m
+        labels: {severity: warning}
+        annotations: {summary: "A job or a shard keeps failing. The admin page names the replica, whose log has the error."}

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Tests each alert rule and each query of the dashboard with the metrics of real servers, of the binary and of an embedded service.
 
-    tests/interop/alerts.py target/debug/quorate target/debug/examples/scheduler target/debug/tls_service [--only SCENARIO…]
+    tests/interop/alerts.py target/debug/{quorate,examples/scheduler,tls_service,work_service} [--only SCENARIO…]
 
 A scenario causes a condition, and checks that its alerts fire. If it cannot cause one, it changes the values in real series, and its
 line of output has "simulated". Without namespaces, helm, promtool or OpenSSL, exits with 77.
@@ -20,7 +20,7 @@ from contextlib import ExitStack, suppress
 from pathlib import Path
 from typing import Any
 
-from deployments import ALL, DEPLOY, Chart, Deployment, Embedded, enter_namespaces, run, until
+from deployments import ALL, DEPLOY, Chart, Deployment, Embedded, WorkService, enter_namespaces, run, until
 from ensemble import HOST
 from recording import RULES, Recording
 from service_life import AUTHORITY, NEW_KEY
@@ -30,6 +30,8 @@ HOUR, DAY = 3_600, 86_400
 
 # An embedded server has no configured list and no scheduled backups, and these services have no workers that could be refused.
 ONLY_FOR_BINARY = {"QuorateMembersDiffer", "QuorateConnectionsRejected", "QuorateBackupOld", "QuorateBackupFails"}
+
+FOR_WORK = {"QuorateJobWithoutHolder", "QuorateJobOverdue", "QuorateShardsWithoutOwner", "QuorateCrashLoop"}
 
 # A scenario yields each recording with the alerts that must fire at its end, and what it has done. Without alerts, it must be quiet.
 Findings = Iterator[tuple[Recording, list[str], str]]
@@ -43,12 +45,13 @@ def record(servers: Deployment, minutes: int, before_each: Callable[[int], objec
     return recording
 
 
-def check_dashboard(recording: Recording) -> None:
-    """Checks that each query has a result, with the labels of its legend."""
+def check_dashboard(recording: Recording, of_work: bool = False) -> None:
+    """Checks that each query about the servers, or about the work, has a result, with the labels of its legend."""
     dashboard = json.loads((DEPLOY / "monitoring/dashboard.json").read_text())
     variable = next(variable["query"] for variable in dashboard["templating"]["list"] if variable["name"] == "job")
     queries = [re.sub(r"label_values\((\w+), job\)", r'\1{job="$job"}', variable)]
-    for target in (target for panel in dashboard["panels"] for target in panel["targets"]):
+    panels = [panel for panel in dashboard["panels"] if ("work_" in json.dumps(panel)) == of_work]
+    for target in (target for panel in panels for target in panel["targets"]):
         without_label = "".join(f" unless on ({label}) vector(1)" for label in re.findall(r"{{(\w+)}}", target["legendFormat"]))
         queries.append(f"({target['expr']}){without_label}")
     recording.assert_results([query.replace("$job", "kubernetes-pods").replace("$__rate_interval", "4m") for query in queries], [])
@@ -271,9 +274,49 @@ def embedded_certificates(servers: Embedded, program: Path) -> Findings:
     yield from renewals(servers.folder, start_and_record)
 
 
+def healthy_rollout(servers: WorkService) -> Findings:
+    servers.start_until_ready(*ALL)
+    servers.put(0, "/nodes/troubles", '{"returning_job": "reindex"}')
+    servers.put(0, "/refunds", "not a number")
+
+    def roll(minute: int) -> None:
+        n, step = divmod(minute, 4)
+        if n in ALL and step == 1:
+            servers.processes[n].terminate()
+            assert servers.processes.pop(n).wait() == 0
+        elif n in ALL and step == 2:
+            servers.start_until_ready(n)
+        time.sleep(0.2)
+
+    recording = record(servers, 30, roll)
+    recording.assert_results([], ['max_over_time(ALERTS{alertstate="firing"}[30m])'])
+    check_dashboard(recording, of_work=True)
+    yield record(servers, 3), [], "a rollout with a returned job and a bad item, and each query of the dashboard has a result"
+
+
+def crash_loops(servers: WorkService) -> Findings:
+    servers.start_until_ready(*ALL)
+    servers.put(0, "/nodes/troubles", '{"failing_job": "mailer", "failing_shard": 17}')
+    # The backoff grows to 30 seconds, so a real minute has at least two failures. These minutes last 15 seconds.
+    recording = record(servers, 19, lambda minute: time.sleep(15 if minute else 0))
+    recording.assert_results([f'ALERTS{{kind="{kind}",alertstate="firing"}}' for kind in ("job", "shards")], ["problems > 0"])
+    yield recording, ["QuorateCrashLoop"], "a job and a shard keep failing"
+
+
+def stalled_work(servers: WorkService) -> Findings:
+    servers.start_until_ready(*ALL)
+    servers.make_run_overdue()
+    yield record(servers, 7), ["QuorateJobOverdue"], "an hourly run that was due two hours ago hangs"
+    servers.put(0, "/nodes/troubles", '{"set_up_hangs": true}')
+    for n in ALL:
+        servers.put(n, "/close")
+    until("no replica works", lambda: all(servers.value(n, "work_shards_unowned") == 32 for n in ALL))
+    yield record(servers, 7), ["QuorateJobWithoutHolder", "QuorateShardsWithoutOwner"], "each replica's set-up hangs in a new session"
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    for program in ("quorate", "scheduler", "tls_service"):
+    for program in ("quorate", "scheduler", "tls_service", "work_service"):
         parser.add_argument(program, type=lambda path: Path(path).resolve())
     parser.add_argument("--only", nargs="+", metavar="SCENARIO")
     arguments = parser.parse_args()
@@ -282,11 +325,13 @@ def main() -> None:
     def tls_service(servers: Embedded) -> Findings:
         return embedded_certificates(servers, arguments.tls_service)
 
-    alerts = set(re.findall(r"- alert: (\w+)", RULES))
+    alerts = set(re.findall(r"- alert: (\w+)", RULES)) - FOR_WORK
     common: list[Callable[[Any], Findings]] = [healthy, servers_fail, volume_snapshots, two_ensembles, full_disk]
+    of_work: list[Callable[[Any], Findings]] = [healthy_rollout, crash_loops, stalled_work]
     for kind, program, scenarios, expected in [
         (Chart, arguments.quorate, [*common, lagging_follower, failing_snapshots, wrong_settings, certificates], alerts),
         (Embedded, arguments.scheduler, [*common, tls_service], alerts - ONLY_FOR_BINARY),
+        (WorkService, arguments.work_service, of_work, FOR_WORK),
     ]:
         fired: set[str] = set()
         for scenario in (scenario for scenario in scenarios if not arguments.only or scenario.__name__ in arguments.only):

@@ -235,3 +235,19 @@ class Embedded(Deployment):
 
     def write(self, n: int, name: str) -> None:
         until("a job is accepted", lambda: fetch(self.http_ports[n], f"/jobs/{name}", b"job") is not None)
+
+
+class WorkService(Embedded):
+    """The tool `work_service`, with the same settings."""
+
+    kind = "work"
+
+    def put(self, n: int, route: str, body: str = "") -> None:
+        until(f"{route} succeeds", lambda: fetch(self.http_ports[n], route, body.encode()) is not None)
+
+    def make_run_overdue(self) -> None:
+        until("the first run is complete", lambda: self.value(0, "work_job_due_time") > time.time())
+        self.put(0, "/nodes/troubles", '{"run_hangs": true}')
+        until("the replicas have loaded that", lambda: all("loaded a version" in self.log(n) for n in ALL))
+        self.put(0, "/nodes/jobs/invoices/next-run", f'{{"due": {int(time.time() - 7_200) * 1_000}}}')
+        until("the run is overdue", lambda: all(self.value(n, "work_job_overdue") for n in ALL))
