@@ -4,13 +4,14 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 
 use crate::backup::{self, BackupError, FoundingOptions};
 use crate::codec::CodecError;
 use crate::consensus::{Consensus, ConsensusMessage, Content};
 use crate::election::{Election, Pause, Vote};
 use crate::node::{Connection, Node, NodeStopped, Requests};
-use crate::peer::{self, Message, PeerConfig};
+use crate::peer::{self, Ensemble, Message, PeerConfig};
 use crate::storage::fs::FileSystem;
 use crate::storage::{self, FileStorageOptions};
 use crate::tree::Tree;
@@ -26,6 +27,7 @@ pub use crate::load::limits::ZOOKEEPER_DECODING;
 pub use crate::node::expiry::ExpiryAlarm;
 pub use crate::node::frames::{FrameEncoder, decode_message};
 pub use crate::node::host_state::{CertificateDates, ShardEvent};
+pub use crate::node::work::members::MemberWork;
 pub use crate::node::work::report::{
     EndedTerm, Failures, JobState, JobStatus, QueueStatus, ShardsStatus, TermStatus, WorkReport,
 };
@@ -105,6 +107,12 @@ pub fn shard_events(node: &Node, event: ShardEvent) -> u64 {
 #[must_use]
 pub fn own_work(node: &Node) -> WorkReport {
     node.host_state().work.report()
+}
+
+/// Asks the other `members` for their work, which takes at most two seconds. Returns `None` unless the servers have a secret.
+#[must_use]
+pub fn ask_for_work(node: &Node, members: &Ensemble) -> Option<BoxFuture<'static, Vec<MemberWork>>> {
+    Some(node.host_state().work.ask_members.get()?(members))
 }
 
 /// Calls `read` with the server's tree. This needs neither a session nor a quorum, but the server waits for `read`, so keep it short.

@@ -14,7 +14,7 @@ use crate::codec;
 use crate::transport::links::frames::{FrameReader, Stream};
 use crate::transport::links::greeting::{ANSWER_LEN, GREETING_LEN, Greeting};
 use crate::transport::links::visitors::TOOL_MAGIC;
-use crate::types::{ServerId, VersionRange};
+use crate::types::{ServerId, SessionId, VersionRange};
 
 const PROTOCOL: Greeting = Greeting { magic: TOOL_MAGIC, versions: VersionRange::new(1, 1) };
 
@@ -33,6 +33,8 @@ pub(crate) enum Question {
     SetVoters(usize),
     /// After the result, the tool sends one byte, and gets the backup.
     Backup,
+    /// The result is the id of this server and its `WorkReport`. The reports of all members might not fit into one result.
+    Work,
 }
 
 /// A member of the ensemble.
@@ -63,6 +65,9 @@ pub struct MemberState {
     pub is_ready: bool,
     /// The texts of its problems.
     pub problems: Vec<String>,
+    /// The sessions of the clients in its own process. Releases before 0.1.8 report none.
+    #[serde(default)]
+    pub sessions: Vec<SessionId>,
 }
 
 impl Question {

@@ -274,7 +274,11 @@ impl Start {
         let has_secret = setup.network().port().is_some_and(PortSetup::has_secret);
         let links = if has_secret { links.upgrade() } else { None };
         let visitors = links.as_deref().map(Links::port).or(port.as_deref()).map(|port| {
-            Visitors { node: server.node.clone(), zone, list: list.cloned(), connections }.receive(port)
+            let visitors = Visitors { node: server.node.clone(), zone, list: list.cloned(), connections };
+            if has_secret {
+                visitors.enable_questions(port);
+            }
+            visitors.receive(port)
         });
         if clients.is_some() || visitors.is_some() {
             let accepting = join(OptionFuture::from(clients), OptionFuture::from(visitors));

@@ -9,12 +9,17 @@ use futures::channel::mpsc;
 use futures::future::{BoxFuture, join_all, join3};
 use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _};
 use parking_lot::Mutex;
+use serde::de::DeserializeOwned;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::runtime::Handle;
 use tokio::time::timeout;
 
 use super::{ReplicaError, local_options, replicas, start_client};
 use crate::backup::Backup;
 use crate::node::Node;
+use crate::node::work::members::MemberWork;
+use crate::node::work::report::WorkReport;
+use crate::peer::Ensemble;
 use crate::remote::RemoteClients;
 use crate::remote::questions::{MemberReport, MemberState, PATIENCE, Question, answer};
 use crate::transport::links::frames::Stream;
@@ -75,11 +80,30 @@ impl Visitors {
         join3(workers, superusers, tools).map(drop).boxed()
     }
 
+    /// Lets the admin page ask the other members for their work. The port must have a secret.
+    pub(super) fn enable_questions(&self, port: &Port) {
+        let (own, list) = (self.node.server(), self.list.clone());
+        let (endpoint, runtime) = (Arc::downgrade(&port.endpoint), Handle::current());
+        let ask_all = move |members: &Ensemble| {
+            let ask_one = |(server, _)| {
+                let address = address_of(server, members, list.as_ref());
+                let endpoint = endpoint.upgrade().filter(|_| server != own);
+                async move {
+                    let report = async { work_of(&*endpoint?, server, &address).await }.await;
+                    MemberWork { server, address, report }
+                }
+            };
+            runtime.spawn(join_all(members.members().map(ask_one))).map(Result::unwrap_or_default).boxed()
+        };
+        self.node.host_state().work.ask_members.get_or_init(|| Box::new(ask_all));
+    }
+
     async fn serve_tool(&self, stream: &mut dyn Stream, endpoint: &Endpoint) -> io::Result<()> {
         match Question::receive(stream).await? {
             None => answer(stream, Err::<(), _>("this server runs an older release".to_owned())).await?,
             Some(Question::Members) => answer(stream, in_time(self.members(endpoint)).await).await?,
             Some(Question::State) => answer(stream, in_time(self.state()).await).await?,
+            Some(Question::Work) => answer(stream, in_time(self.work()).await).await?,
             Some(Question::SetVoters(voters)) => {
                 answer(stream, in_time(self.set_voters(voters)).await).await?
             }
@@ -100,8 +124,7 @@ impl Visitors {
     async fn members(&self, endpoint: &Endpoint) -> Result<Vec<MemberReport>, Failure> {
         let members = self.node.members().await?;
         let report = |(server, votes): (ServerId, bool)| {
-            let address = members.address(server).map(|line| line.quorum.to_string());
-            let address = address.or_else(|| self.listed(server)).unwrap_or_default();
+            let address = address_of(server, &members, self.list.as_ref());
             async move {
                 let state = match server == self.node.server() {
                     true => in_time(self.state()).await,
@@ -114,8 +137,9 @@ impl Visitors {
         Ok(join_all(servers.into_iter().map(report)).await)
     }
 
-    fn listed(&self, server: ServerId) -> Option<String> {
-        self.list.as_ref()?.get(&server).cloned()
+    async fn work(&self) -> Result<(ServerId, WorkReport), Failure> {
+        let problems = self.node.problems().await?.len();
+        Ok((self.node.server(), WorkReport { problems, ..self.node.host_state().work.report() }))
     }
 
     async fn state(&self) -> Result<MemberState, Failure> {
@@ -126,6 +150,7 @@ impl Visitors {
             leads: status.serving && status.leader == Some(status.server),
             is_ready: self.node.is_ready().await?,
             problems: self.node.problems().await?.iter().map(ToString::to_string).collect(),
+            sessions: self.node.host_state().work.sessions(),
         })
     }
 
@@ -152,18 +177,34 @@ async fn in_time<T>(work: impl Future<Output = Result<T, Failure>>) -> Result<T,
     timeout(PATIENCE, work).await.unwrap_or_else(|_| late()).map_err(|error| error.to_string())
 }
 
-/// Asks another member for its state.
+fn address_of(server: ServerId, members: &Ensemble, list: Option<&BTreeMap<ServerId, String>>) -> String {
+    let stored = members.address(server).map(|line| line.quorum.to_string());
+    stored.or_else(|| list?.get(&server).cloned()).unwrap_or_default()
+}
+
 async fn state_of(endpoint: &Endpoint, server: ServerId, address: &str) -> Result<MemberState, String> {
-    let ask = async {
+    let state: MemberState = ask(endpoint, server, address, Question::State).await?;
+    if state.server == server { Ok(state) } else { Err("another server has its address".to_owned()) }
+}
+
+async fn work_of(endpoint: &Endpoint, server: ServerId, address: &str) -> Option<WorkReport> {
+    let (sender, report): (ServerId, _) = ask(endpoint, server, address, Question::Work).await.ok()?;
+    (sender == server).then_some(report)
+}
+
+/// Asks another member.
+async fn ask<T: DeserializeOwned>(
+    endpoint: &Endpoint,
+    server: ServerId,
+    address: &str,
+    question: Question,
+) -> Result<T, String> {
+    let exchange = async {
         let tls = endpoint.tls.as_ref().ok_or("this server has no secret")?;
         let mut stream = tls.connect(connect_in_turn(&*endpoint.network, address, 0).await?, server).await?;
-        let state: MemberState = Question::State.ask(&mut *stream).await?;
-        if state.server == server {
-            Ok(state)
-        } else {
-            Err::<_, Failure>("another server has its address".into())
-        }
+        Ok::<T, Failure>(question.ask(&mut *stream).await?)
     };
-    let state = timeout(STATE_TIMEOUT, ask).await.unwrap_or_else(|_| Err("it is not responding".into()));
-    state.map_err(|error| error.to_string())
+    let result =
+        timeout(STATE_TIMEOUT, exchange).await.unwrap_or_else(|_| Err("it is not responding".into()));
+    result.map_err(|error| error.to_string())
 }

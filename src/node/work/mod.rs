@@ -2,14 +2,16 @@
 //!
 //! This is only in memory, and influences neither the work nor the server's health. Who holds what is in the tree.
 
+pub(crate) mod members;
 pub(crate) mod report;
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 
 use parking_lot::Mutex;
 
+use self::members::AskMembers;
 use self::report::{JobStatus, QueueStatus, ShardsStatus, WorkReport};
 use crate::types::{SessionId, ZnodePath};
 
@@ -34,6 +36,8 @@ pub(crate) struct WorkRegistry {
     pub(crate) jobs: Table<JobStatus>,
     pub(crate) shards: Table<ShardsStatus>,
     pub(crate) queues: Table<QueueStatus>,
+    /// Set if the servers have a secret. They answer questions only with that.
+    pub(crate) ask_members: OnceLock<AskMembers>,
     clients: Mutex<Vec<Weak<dyn OwnClient>>>,
 }
 

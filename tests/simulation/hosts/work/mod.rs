@@ -3,5 +3,6 @@
 mod consumers;
 mod logs;
 mod periodic;
+mod reports;
 mod support;
 mod under_faults;
