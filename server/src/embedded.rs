@@ -41,7 +41,10 @@ impl SecretOptions {
             |text: &&str| AddressParts::of(text).port.is_some_and(|port| port.parse::<u16>().is_ok());
         let address = target.to_str().filter(|text| !target.exists() && (has_port(text) || is_url(text)));
         match address {
-            Some(address) => Ok(Some(Operator::new(builder(address, Some(&self.required()?))))),
+            Some(address) => {
+                check_urls(address)?;
+                Ok(Some(Operator::new(builder(address, Some(&self.required()?)))))
+            }
             None if self.secret_file.is_some() => Err(format!(
                 "--secret-file is for embedded servers, so specify an address (host:port) instead of {}",
                 target.display()
@@ -80,8 +83,27 @@ pub(crate) fn builder(servers: &str, secret: Option<&[u8]>) -> ClientBuilder {
     secret.into_iter().fold(builder, ClientBuilder::secret)
 }
 
-/// Returns the address and the path of a URL.
-pub(crate) fn split_url(url: &str) -> Option<(String, &str)> {
+/// Fails if `servers` lists URLs that one client cannot use together.
+pub(crate) fn check_urls(servers: &str) -> Result<(), String> {
+    if is_url(servers) && split_url(servers).is_none() {
+        return Err(format!("the URLs in {servers:?} must all begin with http:// and have the same path"));
+    }
+    Ok(())
+}
+
+/// Returns the addresses and the common path of URLs that are separated by commas.
+pub(crate) fn split_url(urls: &str) -> Option<(String, &str)> {
+    // A single URL may have commas too, as in `http://a:1,b:2/quorum`.
+    if urls.matches("://").count() == 1 {
+        return split_one_url(urls);
+    }
+    let parts: Option<(Vec<_>, Vec<_>)> = urls.split(',').map(|url| split_one_url(url.trim())).collect();
+    let (addresses, paths) = parts?;
+    let path = *paths.first()?;
+    paths.iter().all(|other| *other == path).then(|| (addresses.join(","), path))
+}
+
+fn split_one_url(url: &str) -> Option<(String, &str)> {
     let rest = url.strip_prefix("http://")?;
     let (host, path) = rest.find('/').map_or((rest, "/"), |slash| rest.split_at(slash));
     let has_port = AddressParts::of(host).port.is_some();

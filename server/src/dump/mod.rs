@@ -58,6 +58,7 @@ impl AccessOptions {
         if secret.is_none() && embedded::is_url(&self.server) {
             return Err(embedded::NO_SECRET.into());
         }
+        embedded::check_urls(&self.server)?;
         let builder = embedded::builder(&self.server, secret.as_deref());
         if secret.is_some() {
             // A client would try again for some seconds.

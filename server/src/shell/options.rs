@@ -73,6 +73,7 @@ impl ShellOptions {
         let millis =
             timeout.parse().ok().filter(|millis| (1..=i32::MAX.unsigned_abs().into()).contains(millis));
         let secret = secret.read().map_err(|error| BadOption::Configuration(error.to_string()))?;
+        embedded::check_urls(server).map_err(BadOption::Configuration)?;
         let address = embedded::split_url(server).map(|(address, _)| address);
         if address.is_some() && secret.is_none() {
             return Err(BadOption::Configuration(embedded::NO_SECRET.to_owned()));

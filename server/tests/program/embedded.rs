@@ -115,6 +115,11 @@ async fn tools_reach_a_quorum_inside_an_http_port_and_the_shell_works_at_the_por
     until_prints(SECRET, &["members", &url], &address).await;
     until_prints(SECRET, &["shell", "-server", &url, "ls", "/"], "[zookeeper]").await;
     until_prints("", &["shell", "-server", &clients, "ls", "/"], "[zookeeper]").await;
+    let urls = format!("http://127.0.0.1:{}/quorum,{url}", free_ports::<1>()[0]);
+    until_prints(SECRET, &["members", &urls], &address).await;
+    until_prints(SECRET, &["lock", "--server", &urls, "/l"], "no client").await;
+    until_prints(SECRET, &["shell", "-server", &urls, "ls", "/"], "[zookeeper]").await;
+    assert!(run(SECRET, &["members", &format!("{urls}2")]).await.unwrap_err().contains("the same path"));
     let elsewhere = run(SECRET, &["members", &format!("http://{address}/other")]).await.unwrap_err();
     assert!(elsewhere.contains("404") || elsewhere.contains("in time"), "{elsewhere}");
 }
