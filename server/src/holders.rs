@@ -1,5 +1,6 @@
 //! `quorate lock` and `quorate leader`: show which client holds a lock or leads, and which ones wait.
 
+use std::collections::BTreeMap;
 use std::error::Error;
 use std::fmt::Write as _;
 use std::process::ExitCode;
@@ -7,8 +8,8 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
-use quorate::ZnodePath;
 use quorate::recipes::{Contender, Survey, survey};
+use quorate::{SessionId, ZnodePath};
 
 use crate::console::{self, errln};
 use crate::dump::AccessOptions;
@@ -27,6 +28,9 @@ pub struct HoldersOptions {
     /// Print one JSON document
     #[arg(long)]
     json: bool,
+    /// Also print each client's znode, and its replica if you have the secret of embedded servers
+    #[arg(long)]
+    wide: bool,
 }
 
 /// What the clients contend for.
@@ -48,7 +52,10 @@ pub async fn main(contested: Contested, options: HoldersOptions) -> ExitCode {
         }
     };
     let text = if options.json {
-        format!("{}\n", json::contenders(&found))
+        format!("{}\n", json::contenders_in(&found, &options.server.replicas().await))
+    } else if options.wide && !found.is_empty() {
+        let table = text(contested, &options.path, &found, &TimeZone::system());
+        widen(&table, &found, &options.server.replicas().await)
     } else {
         text(contested, &options.path, &found, &TimeZone::system())
     };
@@ -101,6 +108,19 @@ fn text(contested: Contested, path: &str, found: &[Contender], zone: &TimeZone) 
     text
 }
 
+/// Adds the columns `replica` and `znode` to the table of these contenders.
+fn widen(table: &str, found: &[Contender], replicas: &BTreeMap<SessionId, String>) -> String {
+    let mut cells = vec![("replica".to_owned(), "znode".to_owned())];
+    for contender in found {
+        let replica = replicas.get(&contender.session).map_or("", String::as_str);
+        cells.push((printable(replica), printable(contender.path.as_str())));
+    }
+    let left = table.lines().map(|line| line.chars().count()).max().unwrap_or_default();
+    let middle = cells.iter().map(|(replica, _)| replica.chars().count()).max().unwrap_or_default();
+    let rows = table.lines().zip(cells);
+    rows.map(|(line, (replica, znode))| format!("{line:<left$}  {replica:<middle$}  {znode}\n")).collect()
+}
+
 /// Returns a name without characters that could control the terminal. Clients choose their own names, so a name is
 /// untrusted input.
 pub(crate) fn printable(name: &str) -> String {
@@ -117,7 +137,7 @@ fn date(millis: i64, zone: &TimeZone) -> String {
 
 #[cfg(test)]
 mod tests {
-    use quorate::{Epoch, SessionId, Zxid};
+    use quorate::{Epoch, Zxid};
 
     use super::*;
 

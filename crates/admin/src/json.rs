@@ -1,7 +1,9 @@
 //! The JSON forms of common values.
 
+use std::collections::BTreeMap;
+
 use quorate::recipes::Contender;
-use quorate::{Acl, Stat};
+use quorate::{Acl, SessionId, Stat};
 use serde_json::{Value, json};
 
 /// Formats a zxid or a session id as a hexadecimal string, because some JSON parsers round 64-bit numbers.
@@ -40,12 +42,19 @@ pub fn acl(acl: &Acl) -> Value {
 
 /// Formats the contenders of a lock or leader election: the current holder, then the waiting clients in order.
 pub fn contenders(contenders: &[Contender]) -> Value {
+    contenders_in(contenders, &BTreeMap::new())
+}
+
+/// Like [`contenders`], with the addresses of the replicas that have these sessions.
+pub fn contenders_in(contenders: &[Contender], replicas: &BTreeMap<SessionId, String>) -> Value {
     let one = |contender: &Contender| {
         json!({
             "name": contender.name,
             "node": contender.path.as_str(),
             "session": hex(contender.session.as_u64()),
             "token": hex(contender.joined.as_u64()),
+            "token_text": contender.joined.to_string(),
+            "replica": replicas.get(&contender.session),
             "joined": contender.joined_millis,
         })
     };

@@ -10,14 +10,15 @@ mod load;
 mod sequence;
 mod write;
 
+use std::collections::BTreeMap;
 use std::error::Error;
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use quorate::Client;
 use quorate::hooks::Operator;
 use quorate::remote::{ClientBuilder, ConnectError};
+use quorate::{Client, SessionId};
 use tokio::time::timeout;
 
 use crate::console::errln;
@@ -50,6 +51,19 @@ impl AccessOptions {
     fn has_chroot(&self) -> bool {
         !embedded::is_url(&self.server)
             && self.server.split_once('/').is_some_and(|(_, path)| !path.is_empty())
+    }
+
+    /// Returns the address of each replica by the sessions in its process. Without the replicas' secret, none is known.
+    pub(crate) async fn replicas(&self) -> BTreeMap<SessionId, String> {
+        let mut replicas = BTreeMap::new();
+        let Ok(Some(secret)) = self.secret.read() else { return replicas };
+        let operator = Operator::new(embedded::builder(&self.server, Some(&secret)));
+        for member in operator.members().await.unwrap_or_default() {
+            for session in member.state.map(|state| state.sessions).unwrap_or_default() {
+                replicas.insert(session, member.address.clone());
+            }
+        }
+        replicas
     }
 
     pub(crate) async fn connect(&self) -> Result<Client, Box<dyn Error>> {

@@ -141,3 +141,21 @@ async fn rescue_saves_the_directory_of_a_running_replica_and_replaces_no_other_f
     assert!(run("", &["rescue", missing, backup]).await.unwrap_err().contains(missing));
     assert!(!fs::exists(missing).unwrap());
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn lock_names_the_replica_of_a_holder_but_not_the_server_of_a_remote_worker() {
+    let dir = TempDir::new();
+    let (servers, address) = start(&dir, 1).await;
+    let guard = Lock::new(&servers[0].client().unwrap(), "/lock").unwrap().acquire().await.unwrap();
+    let of_workers = worker_secret(SECRET).unwrap();
+    let worker = quorate::Client::builder(&address).secret(&of_workers).await.unwrap();
+    tokio::spawn(async move { Lock::new(&worker, "/lock").unwrap().acquire().await });
+
+    let words = |flag| ["lock", "--server", &address, flag, "/lock"];
+    assert!(!until_prints(SECRET, &words("--"), "waits").await.contains(&address));
+    let table = until_prints(SECRET, &words("--wide"), &format!("{address}  {}\n", guard.path())).await;
+    assert_eq!(table.matches(&address).count(), 1, "{table}");
+    let json = until_prints(SECRET, &words("--json"), &format!(r#""replica":"{address}""#)).await;
+    assert!(json.contains(&format!(r#""token_text":"{}""#, guard.token())), "{json}");
+    assert!(!until_prints(&of_workers, &words("--wide"), "waits").await.contains(&address));
+}
