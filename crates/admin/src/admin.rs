@@ -12,6 +12,8 @@ use quorate::{Now, Time};
 use crate::browser::{BrowseError, Browser};
 use crate::facts::Facts;
 use crate::observe::{Counters, History};
+use crate::problems::public_texts;
+use crate::work::replicas::Answers;
 use crate::{metrics, work};
 
 /// The time between two samples of the history.
@@ -34,6 +36,7 @@ pub(crate) struct Observed {
     pub(crate) history: History,
     next_sample: Mutex<Time>,
     pub(crate) browser: Browser,
+    pub(crate) answers: Answers,
 }
 
 /// The result of a health check.
@@ -136,6 +139,7 @@ impl AdminService {
             now,
             up: now.time.since(started),
             status,
+            public_problems: public_texts(&node, &problems).await?,
             problems,
             not_serving: quorate::hooks::why_not_serving(&node).await.map(|(label, _)| label),
             resources: quorate::hooks::resources(&node).await,
@@ -214,6 +218,7 @@ impl Monitor for Observed {
         *self.server.lock() = Some((node, started));
         *self.next_sample.lock() = started;
         self.browser.close();
+        self.answers.forget();
     }
 
     fn input(&self, now: Now, input: &Input) {

@@ -40,6 +40,7 @@ pub fn overview(facts: &Facts, samples: &[Sample], mode: &str, replies: &Replies
         "mode": mode,
         "serving": status.serving,
         "missing": status.missing.as_ref().map(ToString::to_string),
+        "problems": facts.public_problems,
         "leader": status.leader.map(ServerId::number),
         "epoch": status.epoch.number(),
         "logged": hex(status.logged.as_u64()),

@@ -19,6 +19,8 @@ pub struct Facts {
     pub status: Status,
     /// The conditions that an operator has to end.
     pub problems: Vec<EnsembleProblem>,
+    /// Their texts for the page.
+    pub(crate) public_problems: Vec<String>,
     /// The label of the reason why it accepts no clients.
     pub(crate) not_serving: Option<&'static str>,
     pub(crate) resources: Resources,

@@ -17,7 +17,7 @@
 //!
 //! | path | content |
 //! |---|---|
-//! | `/` | the page: ensemble, charts, tree, sessions, watches |
+//! | `/` | the page: problems, jobs, shards, queues, ensemble, charts, tree, sessions, watches |
 //! | `/metrics` | the metrics, in the format of Prometheus |
 //! | `/health/live` | 200, unless the server has stopped or hangs |
 //! | `/health/ready` | 200 while the server serves clients |
@@ -37,6 +37,7 @@ mod facts;
 mod json;
 mod metrics;
 pub mod observe;
+mod problems;
 mod routes;
 mod work;
 

@@ -14,11 +14,14 @@ use tower_service::Service;
 
 use crate::admin::Health;
 use crate::browser::BrowseError;
-use crate::{AdminService, api};
+use crate::{AdminService, api, work};
 
 /// The content security policy. It allows the admin page to load only its own three files, and to connect only to this server.
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src 'self' data:; \
                       base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
+
+/// `page.js` comes last, because it starts the page.
+const SCRIPT: &str = concat!(include_str!("page/work.js"), include_str!("page/page.js"));
 
 const TEXT: &str = "text/plain; charset=utf-8";
 
@@ -54,7 +57,7 @@ impl AdminService {
         match uri.path() {
             "/" => file("text/html; charset=utf-8", include_str!("page/page.html")),
             "/page.css" => file("text/css; charset=utf-8", include_str!("page/page.css")),
-            "/page.js" => file("text/javascript; charset=utf-8", include_str!("page/page.js")),
+            "/page.js" => file("text/javascript; charset=utf-8", SCRIPT),
             "/metrics" => metrics_response(self.metrics().await),
             "/health/live" => match self.health().await {
                 Health::Silent => health(Health::Silent),
@@ -63,6 +66,7 @@ impl AdminService {
             },
             "/health/ready" => health(self.health().await),
             "/api/overview" | "/api/facts" | "/api/tree" | "/api/largest" | "/api/contenders"
+            | "/api/work"
                 if self.is_starting() =>
             {
                 failure(StatusCode::SERVICE_UNAVAILABLE, "the server waits for the other replicas")
@@ -73,6 +77,9 @@ impl AdminService {
             "/api/facts" => json_response(
                 self.facts(Detail::PublicLists).await.map(|facts| api::lists(&facts.inspection)),
             ),
+            "/api/work" => {
+                browsed(async { work::page::collect(&self.server()?.0, &self.0.answers).await }.await)
+            }
             "/api/tree" => browsed(async { browser.node(&self.server()?.0, &path).await }.await),
             "/api/largest" => browsed(async { browser.largest(&self.server()?.0, &path).await }.await),
             "/api/contenders" => browsed(async { browser.contenders(&self.server()?.0, &path).await }.await),

@@ -22,6 +22,7 @@ const formatDuration = (ms) => {
   return `${Math.floor(s / 86400)} d ${Math.floor(s / 3600) % 24} h`;
 };
 const formatTime = (ms) => ms === 0 ? "–" : new Date(ms).toLocaleString("sv");
+const hashOf = (path) => "#" + path.split("/").map(encodeURIComponent).join("/");
 const fetchJson = async (path) => {
   const response = await fetch(path, { cache: "no-store" });
   const body = await response.json();
@@ -37,7 +38,7 @@ const table = (id, heads, rows) => {
 const epochAndCounter = (zxid) => {
   if (!zxid) return "–";
   const bits = BigInt(zxid);
-  return `${bits >> 32n} / ${bits & 0xffffffffn}`;
+  return `${bits >> 32n}.${bits & 0xffffffffn}`;
 };
 
 const cards = (overview) => {
@@ -64,7 +65,7 @@ const ensemble = (overview) => {
     el("td", { class: "num" }, formatNumber(server.connections))));
   const isLeaderElsewhere = overview.leader !== null && overview.leader !== overview.server && overview.ensemble.length > 1;
   $("ensemble-hint").textContent = isLeaderElsewhere ? `Only the leader knows how far each server is behind and when it last sent a message: see the page of server ${overview.leader}.` : "";
-  table("ensemble", [["server"], ["role"], ["quorum address"], ["epoch / counter"], ["behind", "num"], ["last message", "num"], ["clients", "num"]], rows);
+  table("ensemble", [["server"], ["role"], ["quorum address"], ["epoch.counter"], ["behind", "num"], ["last message", "num"], ["clients", "num"]], rows);
 };
 
 const CHARTS = [
@@ -142,8 +143,9 @@ const contenders = async (path, names) => {
   } catch (error) {
     return el("p", { class: "note" }, `The lock holder and the waiting clients cannot be shown: ${error.message}`);
   }
+  await refreshWork(); // It names the replicas.
   const row = (state, client) => el("tr", {},
-    el("td", {}, state), el("td", {}, client.name || "–"), el("td", {}, `joined ${formatTime(client.joined)}`),
+    el("td", {}, state), el("td", {}, [work.sessions[client.session], client.name].filter(Boolean).join(" · ") || "–"), el("td", {}, `joined ${formatTime(client.joined)}`),
     el("td", { class: "mono" }, `token ${epochAndCounter(client.token)}`), el("td", { class: "mono" }, `session ${client.session}`));
   return el("table", { id: "contenders" }, ...(found.holder ? [row("holds", found.holder)] : []), ...found.waiting.map((client) => row("waits", client)));
 };
@@ -171,7 +173,7 @@ const showNode = async (path) => {
       data && data.cut ? el("p", { class: "hint" }, "Only the beginning of the data is shown.") : null,
       stat(node),
       el("p", { class: "hint" }, "ACL: ", ...(node.acl ? node.acl.map((entry) => el("code", {}, `${entry.scheme}:${entry.id}:${entry.permissions} `)) : ["not public"])));
-    history.replaceState(null, "", currentPath === "/" ? location.pathname : "#" + currentPath.split("/").map(encodeURIComponent).join("/"));
+    history.replaceState(null, "", currentPath === "/" ? location.pathname : hashOf(currentPath));
     crumbs();
     children();
     await largest(node.path);
@@ -194,9 +196,9 @@ const refreshLists = async () => {
   };
   fill("sessions", [["session"], ["client"], ["timeout", "num"], ["ephemerals"]], lists.sessions.map((session) => el("tr", {},
     el("td", { class: "mono" }, session.id),
-    el("td", {}, session.here ? "here" : "elsewhere"),
+    el("td", {}, work.sessions[session.id] ?? (session.here ? "connected here" : "not connected here")),
     el("td", { class: "num" }, formatDuration(session.timeout_ms)),
-    el("td", { class: "mono wrap" }, session.ephemerals.join("  ") || "–"))));
+    el("td", { class: "mono wrap" }, ...(session.ephemerals.length ? ephemerals(session.ephemerals) : ["–"])))));
   if (lists.connections) fill("connections", [["address"], ["session"], ["received", "num"], ["sent", "num"], ["waiting", "num"], ["latency min / avg / max, ms", "num"]], lists.connections.map((c) => el("tr", {},
     el("td", { class: "mono" }, c.address),
     el("td", { class: "mono" }, c.session || "–"),
@@ -219,6 +221,7 @@ const refreshOverview = async () => {
     $("mode").className = `pill ${overview.mode}`;
     $("note").textContent = overview.serving ? "" : "This server has no connection to a quorum and does not serve clients.";
     $("foot").textContent = `quorate ${overview.version} · digest ${overview.digest} at ${overview.applied} · logged ${overview.logged}, committed ${overview.committed}`;
+    showProblems(overview.problems);
     cards(overview);
     ensemble(overview);
     show("charts", ...CHARTS.map((definition) => chart(definition, overview.history)));
@@ -238,6 +241,7 @@ const repeat = async (task, pause) => {
 
 $("filter").addEventListener("input", children);
 repeat(refreshOverview, 1000);
+repeat(refreshWork, 2000);
 repeat(refreshLists, 2000);
 const pathFromHash = () => {
   try {

@@ -2,3 +2,5 @@
 
 pub(crate) mod metrics;
 pub(crate) mod nodes;
+pub(crate) mod page;
+pub(crate) mod replicas;

@@ -14,6 +14,9 @@ const MAX_CANDIDATES: u32 = 1_000;
 /// How long a run may outlast its period before it is overdue, in milliseconds. A short period must allow for a failover.
 const OVERDUE_MARGIN: i64 = 60_000;
 
+/// How many bytes of a name, an address or an item are shown.
+const MAX_TEXT_LEN: usize = 200;
+
 /// Whose permissions a read has.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Access {
@@ -77,6 +80,20 @@ impl Nodes<'_> {
         self.child_count("entries")
     }
 
+    pub(super) fn claimed_items(&self) -> Result<u32, Protected> {
+        self.child_count("taken")
+    }
+
+    /// Returns the start of an item's data, if the item exists and may be read.
+    pub(super) fn item(&self, name: &str) -> Option<String> {
+        self.get(&format!("entries/{name}")).ok()?.as_ref().map(excerpt)
+    }
+
+    /// Returns the address of a shard's owner.
+    pub(super) fn owner(&self, shard: u32) -> Result<Option<String>, Protected> {
+        Ok(self.get(&format!("owners/{shard}"))?.as_ref().map(excerpt))
+    }
+
     fn child_count(&self, below: &str) -> Result<u32, Protected> {
         Ok(self.get(below)?.map_or(0, |node| node.stat.num_children.unsigned_abs()))
     }
@@ -111,4 +128,10 @@ impl JobNodes {
             now.as_millis().saturating_sub(due) > period.saturating_add(OVERDUE_MARGIN)
         })
     }
+}
+
+/// Returns the start of a node's data as text.
+pub(super) fn excerpt(node: &NodeData) -> String {
+    let data = node.bytes();
+    String::from_utf8_lossy(data.get(..MAX_TEXT_LEN).unwrap_or(&data)).into_owned()
 }

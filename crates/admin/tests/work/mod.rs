@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use quorate::recipes::{Leadership, Queue, Shard, Shards};
+use quorate::recipes::{Config, Leadership, Queue, Shard, Shards};
 use quorate::service::{BoxError, ServiceHandle, SessionScope};
 use quorate::{Acl, Client};
 use quorate_admin::AdminService;
@@ -125,5 +125,42 @@ async fn protected_work_is_counted_but_not_named() {
         ];
         let text = until_shown(&admin, "/metrics", &samples).await;
         assert!(!text.contains("/app") && !text.contains("depth") && !text.contains("due_time"), "{text}");
+        let text = until_shown(&admin, "/api/work", &[r#""protected":5"#]).await;
+        assert!(!text.contains("/app") && !text.contains("poison"), "{text}");
     }
+}
+
+#[tokio::test]
+async fn page_shows_the_work_without_its_error_texts() {
+    let (admin, _) = start(public_work).await;
+    let parts = [
+        r#""replica":"server 1","session""#,
+        r#""state":"returned""#,
+        r#""overdue":true"#,
+        r#""owner":"here:80","shards":[0,1,2]"#,
+        r#""shard":2"#,
+        r#""data":"poison""#,
+    ];
+    assert!(!until_shown(&admin, "/api/work", &parts).await.contains("confidential"));
+}
+
+#[tokio::test]
+async fn page_shows_problems_without_values_or_protected_paths() {
+    let (admin, client) = start(async |_| Ok(())).await;
+    client.add_auth("digest", "owner:password").await.unwrap();
+    client.create("/private", "").acl(Acl::creator_only()).await.unwrap();
+    let mut configs = Vec::new();
+    for path in ["/limit", "/private/key"] {
+        client.put(path, r#""confidential""#).await.unwrap();
+        configs.push(Config::follow(&client, path, 0).await.unwrap());
+    }
+    let text = until_shown(&admin, "/api/overview", &["decoded (the log", "/limit", "(protected)"]).await;
+    assert!(!text.contains("confidential") && !text.contains("/private"), "{text}");
+}
+
+#[tokio::test]
+async fn server_without_a_quorum_shows_no_work() {
+    let admin = AdminService::new();
+    let _server = builder(&admin, 3).start().await.unwrap();
+    assert_eq!(ask(&admin, "GET", "/api/work").await.0, 503);
 }

@@ -1,0 +1,35 @@
+//! The health problems, as the page may show them to anyone.
+
+use quorate::ZnodePath;
+use quorate::node::{Node, NodeStopped};
+use quorate::peer::EnsembleProblem;
+
+use crate::work::nodes::{self, Access};
+
+/// Returns the texts of the problems, without protected paths, and without causes that can quote the application's data.
+pub(crate) async fn public_texts(
+    node: &Node,
+    problems: &[EnsembleProblem],
+) -> Result<Vec<String>, NodeStopped> {
+    use EnsembleProblem::{DeletedConfig, InvalidConfig, MachineNotSaved, VersionFails};
+    let mut texts = Vec::new();
+    for mut problem in problems.iter().cloned() {
+        if let InvalidConfig { cause, .. } | MachineNotSaved { cause, .. } | VersionFails { cause, .. } =
+            &mut problem
+        {
+            cause.clear();
+        }
+        if let InvalidConfig { path, .. } | DeletedConfig { path, .. } = &mut problem
+            && !is_public(node, path).await?
+        {
+            "(protected)".clone_into(path);
+        }
+        texts.push(problem.to_string().replace(r#": """#, " (the log has the cause)"));
+    }
+    Ok(texts)
+}
+
+async fn is_public(node: &Node, path: &str) -> Result<bool, NodeStopped> {
+    let Ok(path) = ZnodePath::parse(path) else { return Ok(false) };
+    Ok(nodes::read(node, &path, Access::Anyone, |_| Ok(())).await?.is_some())
+}
