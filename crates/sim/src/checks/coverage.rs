@@ -129,6 +129,8 @@ points! {
     RivalTakesLock = "a rival acquires the lock of a remote worker",
     WorkerLacksQuorum = "a remote worker loses its lock after the quorum was unavailable for too long",
     WorkerLacksAddress = "a remote worker loses its lock after none of its addresses led to the quorum for too long",
+    RunRepeated = "a periodic job repeats a run that has failed or was interrupted",
+    ItemConsumed = "a handler of `consume` commits its result",
 }
 
 impl CoveragePoint {
@@ -150,6 +152,8 @@ impl CoveragePoint {
                 | Self::CopyRunsBesideOriginal
                 | Self::SharedSessionReplaced
                 | Self::ItemRetried
+                | Self::ItemConsumed
+                | Self::RunRepeated
                 | Self::HungHostLosesSession
                 | Self::UploadDrained
                 | Self::ShardSavedInStopOfAll

@@ -4,7 +4,7 @@
 //! happens, so each step must meet tight demands. In the others, random faults hit during the founding and the steps.
 //!
 //! In some worlds, each replica runs a *whole service* in a `ServiceHandle`, with shards, a job and requests. Every fifth
-//! seed adds [more work and a further step](setup::Extra).
+//! seed adds [more work and a further step](setup::Extra), and two in five add [a consumer and a periodic job](supervised).
 //!
 //! On request, a world has [remote workers](workers) instead, which must keep their locks.
 
@@ -20,6 +20,7 @@ mod replica;
 mod requests;
 mod service;
 mod setup;
+mod supervised;
 #[cfg(feature = "axum-no-provider")]
 mod uploads;
 mod workers;
@@ -51,6 +52,8 @@ impl Swarm {
             setup.add_workers(&mut SeededRng::seed_from_u64(seed ^ 0x576f_726b_6572_7300));
         } else if seed.is_multiple_of(5) {
             setup.add_extra();
+        } else if seed % 5 >= 3 {
+            setup.add_supervised_work();
         }
         let world = World::with(seed, WorldConfig { keep: self.keep, ..setup.config.clone() });
         world.inner().hosts.set_conditions(setup.conditions);

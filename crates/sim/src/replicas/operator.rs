@@ -56,6 +56,9 @@ impl<'a> Operator<'a> {
             self.disturb_workers(workers).await;
             return Ok(());
         }
+        if setup.extra == Some(Extra::SupervisedWork) {
+            super::supervised::demand_progress(service).await;
+        }
         let can_clone = setup.is_calm && setup.has_disks && !setup.uses_host_names;
         if can_clone && (self.rng.chance(1, 6) || setup.ends_previous_session) {
             self.clone_a_replica().await?;

@@ -10,7 +10,7 @@ use std::time::Duration;
 use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
 
 use quorate::peer::Ensemble;
-use quorate::types::{ClusterId, ServerId, SessionId, Time, Zxid};
+use quorate::types::{ClusterId, ServerId, SessionId, Time, WallTime, Zxid};
 
 use super::foundings::Foundings;
 use super::replica::{Replica, ReplicaState};
@@ -68,10 +68,20 @@ pub(super) struct State {
     pub(super) requests_must_succeed: bool,
     /// The earliest time at which each item that was put back may be taken.
     pub(super) items_due: BTreeMap<u64, Time>,
+    /// The latest due time for which the periodic job was called, and how far that run has come.
+    pub(super) last_run: Option<(WallTime, RunStage)>,
     /// The sessions that a leader has found to be expired.
     pub(super) expired: BTreeSet<SessionId>,
     /// The tasks that wait for a second ensemble, or for the clients to rest.
     pub(super) waiting: Vec<Waker>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum RunStage {
+    Begun,
+    /// Its completion may have been committed.
+    Completing,
+    Completed,
 }
 
 impl Service {

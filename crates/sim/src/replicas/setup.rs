@@ -89,6 +89,8 @@ pub(super) enum Extra {
     Handlers,
     /// A whole service gets uploads through `drain_layer`. At the end, all replicas stop together and save their shards.
     Drains,
+    /// A whole service has a consumer and a periodic job.
+    SupervisedWork,
 }
 
 impl WorldSetup {
@@ -150,6 +152,14 @@ impl WorldSetup {
         if let Some(setup) = self.services.first_mut() {
             setup.extra = Some(if setup.is_whole { Extra::Drains } else { Extra::Handlers });
             self.conditions.has_clients_runtime = !setup.is_whole;
+        }
+    }
+
+    pub(super) fn add_supervised_work(&mut self) {
+        if let Some(setup) = self.services.first_mut()
+            && setup.is_whole
+        {
+            setup.extra = Some(Extra::SupervisedWork);
         }
     }
 

@@ -16,9 +16,9 @@ use quorate::{ServerBuilder, StartError, StopReason};
 use super::super::clients::{self, Clients, LOCK};
 use super::super::draws::{millis, seconds, up_to};
 use super::super::replica::{Flaw, Order, Replica};
-use super::super::requests;
 use super::super::service::SHARDS;
 use super::super::setup::Extra;
+use super::super::{requests, supervised};
 use super::Program;
 use crate::CoveragePoint;
 use crate::checks::Asked;
@@ -85,6 +85,9 @@ impl Program {
             select(pin!(program.service.rest()), pin!(writes)).await;
             Ok(())
         });
+        if self.service.setup.extra == Some(Extra::SupervisedWork) {
+            supervised::start(&self.service, &session)?;
+        }
         let asked: Vec<_> = self.service.holders.iter().map(|holders| holders.ask()).collect();
         let (program, scope, for_job) =
             (self.clone(), session.clone(), *asked.last().ok_or("there is no lock")?);

@@ -1,0 +1,103 @@
+//! A whole service's periodic job, which fills a queue, and its supervised consumer. Both fail at times.
+
+use quorate::recipes::{Item, Leadership, Queue, Run};
+use quorate::service::{BoxError, SessionScope};
+
+use super::draws::{seconds, up_to};
+use super::service::{RunStage, Service, State};
+use crate::CoveragePoint;
+
+pub(super) fn start(service: &Service, session: &SessionScope) -> Result<(), BoxError> {
+    let (queue, for_items, for_runs) =
+        (Queue::new(session.client(), "/queue")?, service.clone(), service.clone());
+    session.consume(queue.clone(), move |item| handle(for_items.clone(), item));
+    let work = move |run| produce(for_runs.clone(), queue.clone(), run);
+    session.lead(Leadership::new(session.client(), "/periodic")?, move |term| {
+        term.every(seconds(2), work.clone())
+    });
+    Ok(())
+}
+
+/// Demands that a further run becomes due, and that the items in the queue get done.
+pub(super) async fn demand_progress(service: &Service) {
+    let last_due = |state: &State| state.last_run.map(|(due, _)| due);
+    let (before, items) = (last_due(&service.lock()), service.items.waiting());
+    if !service.within(seconds(90), |state| last_due(state) > before).await {
+        violated(service, "ScheduleIsKept", "the periodic job has stopped");
+    }
+    let are_done = |_: &State| service.items.waiting().iter().all(|item| !items.contains(item));
+    if !service.within(seconds(330), are_done).await {
+        violated(service, "QueueItems", &format!("one of the items {items:?} is lost or stuck"));
+    }
+}
+
+async fn produce(service: Service, queue: Queue, run: Run) -> Result<(), BoxError> {
+    let due = run.due();
+    let last = service.lock().last_run;
+    match last {
+        Some(last) if last >= (due, RunStage::Completed) => {
+            violated(&service, "ScheduleIsKept", &format!("the completed run of {due:?} starts again"));
+        }
+        Some((earlier, RunStage::Begun)) if earlier < due => {
+            violated(&service, "ScheduleIsKept", &format!("the incomplete run of {earlier:?} is skipped"));
+        }
+        Some((same, _)) if same == due => {
+            service.world.inner().coverage.sometimes(CoveragePoint::RunRepeated)
+        }
+        _ => {}
+    }
+    let reach = |stage| {
+        let last_run = &mut service.lock().last_run;
+        *last_run = Some((due, stage)).max(*last_run);
+    };
+    reach(RunStage::Begun);
+    work(&service, "run_fails").await?;
+    let number = service.items.new_item();
+    queue.put(number.to_be_bytes()).await?;
+    service.items.put(number);
+    reach(RunStage::Completing);
+    // The other runs leave their completion to the recipe.
+    if number.is_multiple_of(2) {
+        run.done_with(|multi| multi.put("/last-run", "")).await?;
+        reach(RunStage::Completed);
+    }
+    Ok(())
+}
+
+async fn handle(service: Service, item: Item) -> Result<(), BoxError> {
+    let number = u64::from_be_bytes(item.data().as_ref().try_into()?);
+    if let Err(what) = service.items.taken(number, service.items.done_count()) {
+        violated(&service, "QueueItems", &format!("a replica {what}"));
+    }
+    work(&service, "item_fails").await?;
+    service.items.finishing(number);
+    if number.is_multiple_of(2) {
+        item.done_with(|multi| multi.put("/last-item", "")).await?;
+        service.world.inner().coverage.sometimes(CoveragePoint::ItemConsumed);
+        if let Err(what) = service.items.done(number) {
+            violated(&service, "QueueItems", &what);
+        }
+    }
+    Ok(())
+}
+
+/// Takes some time, and may fail as the fault of this name.
+async fn work(service: &Service, fault: &'static str) -> Result<(), BoxError> {
+    let mut rng = service.world.fork_rng();
+    service.world.sleep(up_to(&mut rng, seconds(1))).await;
+    if rng.chance(1, 6) {
+        service.world.count_fault(fault);
+        return Err("the database is down".into());
+    }
+    Ok(())
+}
+
+/// Fails the world, unless a second ensemble or a cloned replica may have its own queue and schedule.
+fn violated(service: &Service, invariant: &'static str, what: &str) {
+    let state = service.lock();
+    let is_excused = state.has_clone || state.foundings.has_second();
+    drop(state);
+    if !is_excused {
+        service.violated(invariant, what);
+    }
+}
