@@ -80,7 +80,10 @@ fn quoted_messages_are_in_the_sources() {
     // Joins the lines of long string literals.
     let sources: String = sources.split("\\\n").map(str::trim_start).collect();
     let mut unknown = Vec::new();
-    for page in ["docs/operating/troubleshooting.md", "docs/operating/members.md"].map(read) {
+    for page in
+        ["docs/operating/troubleshooting.md", "docs/operating/members.md", "docs/operating/your-work.md"]
+            .map(read)
+    {
         let pieces = rows(&page, "message").into_iter().flat_map(|row| code(row[0]));
         let pieces = pieces.flat_map(|message| message.split('…')).map(str::trim);
         unknown.extend(pieces.filter(|piece| !sources.contains(piece)).map(str::to_owned));
