@@ -25,8 +25,12 @@ git archive "$last_release" "${programs[@]}" | tar -x -m --exclude Cargo.toml -C
 
 # A test compares the metrics with the release's manual. That gains the rows of new metrics, so only a removal or a change fails.
 metrics=docs/reference/metrics.md
-added=$(awk -F ' [|] ' '$2 ~ /^(counter|gauge|histogram|summary)$/ && !seen[$1]++ && NR > FNR' $tree/$metrics $metrics)
+added=$(awk -F ' [|] ' '$2 == "type" { of_binary = $1 == "| metric" }
+    of_binary && $2 ~ /^(counter|gauge|histogram|summary)$/ && !seen[$1]++ && NR > FNR' $tree/$metrics $metrics)
 printf '\n| metric | type | meaning |\n|---|---|---|\n%s\n' "$added" >>$tree/$metrics
+# The same for the commands and their options.
+commands=docs/reference/commands.md
+cat $commands >>$tree/$commands
 
 # The examples in the release's API docs join those of its manual.
 git grep -lE '^ *//[/!] ```' "$last_release" -- src 'crates/*/src/*' server/src | while read -r file; do
