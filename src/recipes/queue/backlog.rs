@@ -41,6 +41,11 @@ impl Backlog {
         }
         self.waiting.iter().map(|(_, entry)| entry).find(is_free).cloned()
     }
+
+    /// Returns the first item that was added without a delay and is not `taken`. Call it after [`next_free`](Self::next_free).
+    pub(super) fn next_undelayed(&self, taken: &BTreeSet<Box<str>>) -> Option<Entry> {
+        self.due.iter().find(|entry| entry.due == 0 && !taken.contains(&entry.name)).cloned()
+    }
 }
 
 impl FromIterator<Entry> for Backlog {

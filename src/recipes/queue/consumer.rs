@@ -34,6 +34,19 @@ pub struct Consumer {
     taken: BTreeSet<Box<str>>,
 }
 
+/// Which of the due items a consumer takes.
+#[derive(Clone, Copy)]
+pub(super) enum Order {
+    /// By priority, and then by arrival.
+    Usual,
+    /// The same, but delayed items, which include all retries, come last.
+    #[cfg_attr(
+        not(feature = "tokio-no-provider"),
+        expect(dead_code, reason = "only a service supervises items")
+    )]
+    UndelayedFirst,
+}
+
 impl Consumer {
     pub(super) fn new(queue: Queue) -> Self {
         Self {
@@ -53,6 +66,10 @@ impl Consumer {
     ///
     /// Returns an error if the session ends or the servers refuse a request.
     pub async fn take(&mut self) -> Result<Item, RecipeError> {
+        self.take_in(Order::Usual).await
+    }
+
+    pub(super) async fn take_in(&mut self, order: Order) -> Result<Item, RecipeError> {
         let mut line = Line::new(&self.queue.client, &self.queue.taken)?;
         loop {
             self.receive().await?;
@@ -72,6 +89,10 @@ impl Consumer {
                     select(pin!(line.wait()), pin!(self.wait_until_none_is_due())).await;
                 }
                 Some(entry) if entry.due <= now => {
+                    let entry = match order {
+                        Order::Usual => entry,
+                        Order::UndelayedFirst => self.entries.next_undelayed(&self.taken).unwrap_or(entry),
+                    };
                     let (item, is_contended) = line.look_during(self.claim(entry)).await;
                     self.is_contended = is_contended || matches!(item, Ok(None));
                     if let Some(item) = item? {

@@ -13,6 +13,7 @@ use super::super::guard::run_while_held;
 use super::super::place::retry_until_capacity;
 use super::super::{BackOff, RecipeError};
 use super::backlog::Entry;
+use super::consumer::Order;
 use super::item::Claim;
 use super::{Item, Queue};
 use crate::types::ErrorCode;
@@ -24,7 +25,7 @@ const LONGEST_DELAY: Duration = Duration::from_secs(300);
 /// The longest backoff of a consumer. It is short, because good items may be waiting behind a batch of bad ones.
 const LONGEST_BACK_OFF: Duration = Duration::from_secs(1);
 
-/// How long a failed item remains claimed if it cannot be put back.
+/// How long a failed item remains claimed at least, if it cannot be put back.
 const HOLD_TIME: Duration = Duration::from_secs(30);
 
 type HandlerError = Box<dyn Error + Send + Sync>;
@@ -51,7 +52,9 @@ impl Queue {
         let mut supervisor = Supervisor { queue: queue.clone(), held: JoinSet::new() };
         let mut consumer = queue.consumer();
         let mut back_off = BackOff::default();
-        while let Some(taken) = stop.run_until_cancelled(consumer.take()).await {
+        let mut order = Order::Usual;
+        while let Some(taken) = stop.run_until_cancelled(consumer.take_in(order)).await {
+            let was_delayed = taken.as_ref().is_ok_and(|item| due_time(&item.claim) > 0);
             let outcome = match taken {
                 Ok(item) => {
                     let span =
@@ -63,6 +66,11 @@ impl Queue {
                     tracing::warn!(path = ?queue.path, error = ?error.to_string(), "failed to take an item from a queue; retrying");
                     Outcome::Failed
                 }
+            };
+            // Each failure costs a backoff, so many retries that keep failing would otherwise starve the new items.
+            order = match outcome {
+                Outcome::Failed if was_delayed => Order::UndelayedFirst,
+                _ => Order::Usual,
             };
             match outcome {
                 Outcome::Done => back_off = BackOff::default(),
@@ -130,16 +138,18 @@ impl Supervisor {
             }
             Err(cause) => {
                 status.lock().add_retry(item.name(), item.name());
+                while self.held.try_join_next().is_some() {}
+                // However many items are held, their retries take at most half of the consumer's time.
+                let delay = HOLD_TIME + 2 * LONGEST_BACK_OFF * self.held.len() as u32;
                 tracing::warn!(
                     ?item,
                     ?error,
-                    delay = ?HOLD_TIME,
+                    ?delay,
                     cause = ?cause.to_string(),
                     "a queue item failed and cannot be put back; it remains claimed until it is retried"
                 );
-                while self.held.try_join_next().is_some() {}
                 self.held.spawn(async move {
-                    sleep(HOLD_TIME).await;
+                    sleep(delay).await;
                     drop(claim);
                 });
             }
@@ -149,9 +159,14 @@ impl Supervisor {
 
 /// Doubles the delay with which the item was added. So all consumers continue one backoff, and the item needs no counter.
 fn next_delay(claim: &Claim) -> Duration {
-    let due = Entry::parse(claim.path.name()).map_or(0, |entry| entry.due);
+    let due = due_time(claim);
     let millis = u64::try_from(due.saturating_sub(claim.stat.ctime.as_millis())).unwrap_or(0);
     Duration::from_secs(millis.div_ceil(1_000) * 2).clamp(FIRST_DELAY, LONGEST_DELAY)
+}
+
+/// Returns 0 for an item without a delay.
+fn due_time(claim: &Claim) -> i64 {
+    Entry::parse(claim.path.name()).map_or(0, |entry| entry.due)
 }
 
 /// Returns whether a write failed because the item or its claim no longer exists.

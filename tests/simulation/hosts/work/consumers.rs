@@ -72,11 +72,26 @@ fn consumer_backs_off_while_every_item_fails() {
 }
 
 #[test]
-fn item_that_cannot_be_put_back_does_not_block_the_others() {
+fn new_item_does_not_wait_behind_many_failing_retries() {
     check(0..1, async |world: World| {
         let log = Log::start(Level::INFO);
         let [app] = start(&world, set_up).await;
-        for text in ["1", "error", "0"] {
+        for _ in 0..30 {
+            queue(&app).with_delay(seconds(1)).put("error").await.unwrap();
+        }
+        world.sleep(seconds(3)).await;
+        queue(&app).put("0").await.unwrap();
+        world.sleep(seconds(2)).await;
+        log.assert_count(&["finishes 0"], 1);
+    });
+}
+
+#[test]
+fn items_that_cannot_be_put_back_do_not_block_the_others() {
+    check(0..1, async |world: World| {
+        let log = Log::start(Level::INFO);
+        let [app] = start(&world, set_up).await;
+        for text in ["1"].into_iter().chain(["error"; 40]).chain(["0"]) {
             queue(&app).put(text).await.unwrap();
         }
         let entry = AclEntry {
@@ -84,9 +99,9 @@ fn item_that_cannot_be_put_back_does_not_block_the_others() {
             identity: Identity::new("world", "anyone"),
         };
         app.client().set_acl("/q/entries", Acl::new([entry])).await.unwrap();
-        world.sleep(seconds(40)).await;
+        world.sleep(seconds(50)).await;
         log.assert_count(&["finishes 0"], 1);
-        log.assert_count(&["cannot be put back"], 2);
+        log.assert_count(&["cannot be put back", "entry-100-0000000001"], 2);
     });
 }
 
