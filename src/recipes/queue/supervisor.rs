@@ -91,6 +91,7 @@ impl Supervisor {
         handler: impl Fn(Item) -> F,
     ) -> Outcome {
         let (claim, completion) = (Arc::clone(&item.claim), item.completion.clone());
+        let delay = next_delay(&claim, self.queue.now());
         let attempt = async {
             handler(item).await?;
             if completion.is_left_to_supervisor()?
@@ -105,7 +106,7 @@ impl Supervisor {
         let ended = run_while_held(&claim.guard, attempt).await;
         match ended {
             Some(Ok(())) => return Outcome::Done,
-            Some(Err(error)) => self.retry_later(claim, error.to_string()).await,
+            Some(Err(error)) => self.retry_later(claim, delay, error.to_string()).await,
             None => {
                 let loss = claim.guard.lost().await;
                 tracing::warn!(item = ?claim.path, ?loss, "lost the claim on a queue item, so its handler was cancelled");
@@ -114,8 +115,8 @@ impl Supervisor {
         Outcome::Failed
     }
 
-    async fn retry_later(&mut self, claim: Arc<Claim>, error: String) {
-        let (item, delay) = (&claim.path, next_delay(&claim));
+    async fn retry_later(&mut self, claim: Arc<Claim>, delay: Duration, error: String) {
+        let item = &claim.path;
         let status = self.queue.track();
         status.lock().failures.add(self.queue.client.clock().now().wall);
         match claim.put_back(delay).await {
@@ -158,10 +159,13 @@ impl Supervisor {
 }
 
 /// Doubles the delay with which the item was added. So all consumers continue one backoff, and the item needs no counter.
-fn next_delay(claim: &Claim) -> Duration {
-    let due = due_time(claim);
-    let millis = u64::try_from(due.saturating_sub(claim.stat.ctime.as_millis())).unwrap_or(0);
-    Duration::from_secs(millis.div_ceil(1_000) * 2).clamp(FIRST_DELAY, LONGEST_DELAY)
+///
+/// Due times follow the consumers' clocks, and timestamps the ensemble's. `claimed_at` is the time of the claim on this consumer's clock.
+fn next_delay(claim: &Claim, claimed_at: i64) -> Duration {
+    let age = claim.guard.node().stat.ctime.as_millis().saturating_sub(claim.stat.ctime.as_millis());
+    let overdue = claimed_at.saturating_sub(due_time(claim));
+    let millis = u64::try_from(age.saturating_sub(overdue)).unwrap_or(0);
+    Duration::from_secs((millis + 500) / 1_000 * 2).clamp(FIRST_DELAY, LONGEST_DELAY)
 }
 
 /// Returns 0 for an item without a delay.

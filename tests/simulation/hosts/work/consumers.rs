@@ -1,5 +1,7 @@
 use std::panic::resume_unwind;
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use quorate::recipes::{Item, Queue};
 use quorate::service::{BoxError, SessionScope};
 use quorate::{Acl, AclEntry, Identity, Permissions};
@@ -68,6 +70,29 @@ fn consumer_backs_off_while_every_item_fails() {
         }
         world.sleep(seconds(10)).await;
         log.assert_count(&["begins"], 13);
+    });
+}
+
+#[test]
+fn delay_doubles_although_the_clock_of_the_consumer_is_behind() {
+    check(0..1, async |world: World| {
+        let log = Log::start(Level::INFO);
+        let scopes = Arc::new(Mutex::new(Vec::new()));
+        let shared = Arc::clone(&scopes);
+        let keep = move |session: SessionScope| {
+            shared.lock().push(session);
+            async { Ok(()) }
+        };
+        let apps: [App; 3] = start(&world, keep).await;
+        let leader = world.leading_host().await;
+        let app = apps.iter().find(|app| app.host.name() != leader.name()).unwrap();
+        app.host.clock().jump_wall(-5_000);
+        scopes.lock().retain(|scope| scope.client().session_id() == app.client().session_id());
+        let scope = scopes.lock().pop().unwrap();
+        set_up(scope).await.unwrap();
+        queue(app).put("error").await.unwrap();
+        world.sleep(seconds(12)).await;
+        log.assert_count(&["begins"], 4);
     });
 }
 
