@@ -64,6 +64,7 @@ impl<'a> TermLog<'a> {
             return "the session was closed";
         }
         match self.end {
+            TermEnd::Dropped if std::thread::panicking() => "the job panicked",
             TermEnd::Dropped => (self.reasons.dropped)().unwrap_or("the application cancelled the job"),
             TermEnd::Returned => self.reasons.returned,
             TermEnd::Removed => "a different client deleted the holder's znode",

@@ -63,6 +63,7 @@ impl Queue {
                 }
                 Err(error) if queue.client.is_closing() => return Err(error),
                 Err(error) => {
+                    queue.track().lock().failures.add(queue.client.clock().now().wall);
                     tracing::warn!(path = ?queue.path, error = ?error.to_string(), "failed to take an item from a queue; retrying");
                     Outcome::Failed
                 }
