@@ -3,7 +3,6 @@
 //! The job never reads its own wall clock. It learns the ensemble's time from the timestamp of a write to its schedule, which a majority
 //! of the voters' clocks bounds, and waits on the monotonic clock. That write is fenced, so it also confirms the term before each run.
 
-use std::future::pending;
 use std::time::Duration;
 
 use tracing::Instrument as _;
@@ -15,6 +14,9 @@ use super::completion::Completion;
 use super::place::{if_exists, retry_until_capacity, within};
 use super::schedule::Schedule;
 use super::{RecipeError, Term};
+
+/// How long a job waits before it reads the ensemble's time again, which may have been corrected meanwhile.
+const MAX_SLEEP: Duration = Duration::from_secs(60);
 
 impl Term {
     /// Calls `work` once in each `period`, on a schedule that survives failovers and restarts. Returns only with an error.
@@ -176,7 +178,8 @@ impl PeriodicJob {
                 now.saturating_add(*period)
             }
             Some(schedule) => {
-                self.sleep(Duration::from_millis(schedule.due.abs_diff(now)), modified).await?;
+                self.sleep(Duration::from_millis(schedule.due.abs_diff(now)).min(MAX_SLEEP), modified)
+                    .await?;
                 return Ok(None);
             }
         };
@@ -232,8 +235,12 @@ impl PeriodicJob {
             {
                 Ok(None)
             }
-            // The term ends as soon as the leadership notices this too.
-            Err(RecipeError::Removed(_)) => pending().await,
+            // The term ends as soon as the leadership notices this too. Only a job that was spawned outlives it.
+            Err(removed @ RecipeError::Removed(_)) => {
+                let clock = self.term.client.clock();
+                clock.sleep_until(clock.now().time + MAX_SLEEP).await;
+                Err(removed)
+            }
             result => result.map(Some),
         }
     }

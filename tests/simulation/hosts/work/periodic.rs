@@ -185,3 +185,25 @@ fn remote_worker_keeps_its_schedule_inside_its_chroot() {
         assert_eq!(survey(&admin, "/shop/job").await.unwrap().other_children, 0);
     });
 }
+
+#[test]
+fn daily_job_notices_within_a_minute_that_the_clocks_were_corrected() {
+    check(0..1, async |world: World| {
+        let log = Log::start(Level::INFO);
+        let set_up = async |session: SessionScope| {
+            let report = |_| async {
+                tracing::info!("reports");
+                Ok(())
+            };
+            session.lead(Leadership::new(session.client(), "/job")?, move |term| {
+                term.every(seconds(86_400), report)
+            });
+            Ok(())
+        };
+        let [app] = start(&world, set_up).await;
+        world.sleep(seconds(1)).await;
+        app.host.clock().jump_wall(YEAR_MILLIS);
+        world.sleep(seconds(61)).await;
+        log.assert_count(&["reports"], 2);
+    });
+}
