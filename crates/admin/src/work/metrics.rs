@@ -55,25 +55,28 @@ const FAILURES: Family = Family {
 };
 
 pub(crate) async fn collect(node: &Node, facts: &Facts) -> Result<Vec<Metric>, NodeStopped> {
+    // The tree may be stale, or lack the ACL that protects a path.
+    if !facts.status.serving {
+        return Ok(Vec::new());
+    }
     let work = own_work(node);
-    let mut own = Samples::default();
-    let mut of_tree = Samples::default();
+    let mut samples = Samples::default();
     for (path, status) in &work.jobs {
         let (label, job) = match read(node, path, Access::Anyone, |nodes| nodes.job()).await? {
             None => (PROTECTED, read(node, path, Access::Superuser, |nodes| nodes.job()).await?),
             job => (path.as_str(), job),
         };
         let state = status.term.as_ref().map(|term| term.state);
-        own.add(JOB_RUNNING, label, state == Some(JobState::Running));
-        own.add(JOB_RETURNED, label, state == Some(JobState::Returned));
-        own.add_failures("job", label, status.failures);
+        samples.add(JOB_RUNNING, label, state == Some(JobState::Running));
+        samples.add(JOB_RETURNED, label, state == Some(JobState::Returned));
+        samples.add_failures("job", label, status.failures);
         let Some(job) = job else { continue };
-        of_tree.add(JOB_WITHOUT_HOLDER, label, job.holder.is_none());
-        of_tree.add(JOB_OVERDUE, label, job.is_overdue(facts.now.wall));
+        samples.add(JOB_WITHOUT_HOLDER, label, job.holder.is_none());
+        samples.add(JOB_OVERDUE, label, job.is_overdue(facts.now.wall));
         if let Some(schedule) = job.schedule
             && label != PROTECTED
         {
-            of_tree.add(JOB_DUE_TIME, label, schedule.due as f64 / 1e3);
+            samples.add(JOB_DUE_TIME, label, schedule.due as f64 / 1e3);
         }
     }
     for (path, status) in &work.shards {
@@ -82,23 +85,19 @@ pub(crate) async fn collect(node: &Node, facts: &Facts) -> Result<Vec<Metric>, N
             Some(count) => (path.as_str(), count),
             None => (PROTECTED, unowned(Access::Superuser).await?.unwrap_or(0).min(1)),
         };
-        own.add_failures("shards", label, status.failures);
-        of_tree.add(SHARDS_UNOWNED, label, count);
+        samples.add_failures("shards", label, status.failures);
+        samples.add(SHARDS_UNOWNED, label, count);
     }
     for (path, status) in &work.queues {
         match read(node, path, Access::Anyone, |nodes| nodes.queue_depth()).await? {
             Some(depth) => {
-                own.add_failures("queue", path.as_str(), status.failures);
-                of_tree.add(QUEUE_DEPTH, path.as_str(), depth);
+                samples.add_failures("queue", path.as_str(), status.failures);
+                samples.add(QUEUE_DEPTH, path.as_str(), depth);
             }
-            None => own.add_failures("queue", PROTECTED, status.failures),
+            None => samples.add_failures("queue", PROTECTED, status.failures),
         }
     }
-    // Otherwise the tree may be stale.
-    if facts.status.serving {
-        own.0.append(&mut of_tree.0);
-    }
-    Ok(own
+    Ok(samples
         .0
         .into_iter()
         .map(|(Family { name, kind, help }, values)| labelled(name, help, kind, values))
