@@ -3,6 +3,7 @@
 use std::env;
 use std::error::Error;
 use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
 
 use quorate::Client;
 use quorate::hooks::{AddressParts, Operator};
@@ -22,13 +23,20 @@ pub(crate) struct SecretOptions {
     /// A file with the secret of embedded servers; without it, $QUORATE_SECRET is used
     #[arg(long, value_name = "FILE")]
     pub(crate) secret_file: Option<PathBuf>,
+    /// The contents of that file. A pipe can be read only once.
+    #[arg(skip)]
+    contents: OnceLock<Vec<u8>>,
 }
 
 impl SecretOptions {
     /// Returns the bytes as they are, like a service that reads the file. The library ignores white space around them.
     pub(crate) fn read(&self) -> Result<Option<Vec<u8>>, Box<dyn Error>> {
         Ok(match &self.secret_file {
-            Some(file) => Some(input::read(file, MAX_VALUE_LEN)?),
+            Some(_) if self.contents.get().is_some() => self.contents.get().cloned(),
+            Some(file) => {
+                let contents = input::read(file, MAX_VALUE_LEN)?;
+                Some(self.contents.get_or_init(|| contents).clone())
+            }
             None => {
                 env::var_os(VARIABLE).filter(|secret| !secret.is_empty()).map(|it| it.into_encoded_bytes())
             }

@@ -33,6 +33,9 @@ pub struct HoldersOptions {
     wide: bool,
 }
 
+/// How long `--json` waits for the names of replicas without `--wide`. An unresponsive member must not delay a script.
+const QUICK_LOOKUP: Duration = Duration::from_millis(300);
+
 /// What the clients contend for.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Contested {
@@ -52,7 +55,9 @@ pub async fn main(contested: Contested, options: HoldersOptions) -> ExitCode {
         }
     };
     let text = if options.json {
-        format!("{}\n", json::contenders_in(&found, &options.server.replicas().await))
+        let limit = if options.wide { Duration::MAX } else { QUICK_LOOKUP };
+        let replicas = tokio::time::timeout(limit, options.server.replicas()).await.unwrap_or_default();
+        format!("{}\n", json::contenders_in(&found, &replicas))
     } else if options.wide && !found.is_empty() {
         let table = text(contested, &options.path, &found, &TimeZone::system());
         widen(&table, &found, &options.server.replicas().await)
