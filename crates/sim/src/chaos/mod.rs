@@ -4,9 +4,10 @@
 //! |---|---|
 //! | `strike` | the faults that a seed draws |
 //! | `observer`, `state` | how a fault meets a call |
-//! | `victim` | what it does to a server, a process or a host |
+//! | `injection`, `victim` | what it does to a server, a process or a host, and how it is healed |
 //! | `shrink` | the search for the faults that matter |
 
+mod injection;
 mod observer;
 mod shrink;
 mod state;
@@ -24,18 +25,14 @@ use futures::future::{Either, select};
 use quorate::peer::{Role, Status};
 use quorate::types::{SeededRng, Time};
 
-use crate::report::timeline::EntryKind;
 use crate::{Actor, Failure, World};
-use state::Aftershocks;
-use strike::{Effect, Moment};
+use state::{POLL, Restriction};
+use strike::Moment;
 use victim::Victim;
 
 pub(crate) use shrink::shrink;
 pub(crate) use state::Chaos;
 pub(crate) use strike::Strike;
-
-/// How often a condition is checked.
-const POLL: Duration = Duration::from_millis(50);
 
 /// The time for elections and reconnects, beside that for sessions to expire.
 const RECOVERY: Duration = Duration::from_secs(10);
@@ -47,9 +44,6 @@ const QUIET: Duration = Duration::from_secs(1);
 /// chaos, so the code that takes over from them would otherwise meet no fault.
 const LATE_EXPIRIES: usize = 2;
 const AFTERSHOCKS: Duration = Duration::from_secs(2);
-
-/// How long a host may run after SIGTERM before it is killed. It is the default of Kubernetes.
-const GRACE_PERIOD: Duration = Duration::from_secs(30);
 
 const NOTHING_HIT: &str =
     "the chaos has hit nothing; start the hosts or servers first, and give it some seconds";
@@ -144,19 +138,30 @@ impl World {
                 return;
             }
             self.allow_overtime(length);
-            let mut targets = chaos.lock().at_work.clone();
-            targets.retain(
-                |actor| !matches!(Victim::of(self, *actor), Some(Victim::Process(it)) if !it.has_worker()),
-            );
-            targets.extend(self.servers().iter().map(|server| Actor::Server(server.id())));
-            chaos.lock().aftershocks = Some(Aftershocks { caller: caller.clone(), targets });
+            self.restrict_faults(caller);
             let expiry = self.now().since(began);
             // The world's own generator must yield the same numbers in a run that follows a script.
             let mut rng = SeededRng::seed_from_u64(self.seed().rotate_left(32) ^ self.now().as_micros());
             let strikes = Strike::draw_aftershocks(&mut rng, round, expiry, length);
             self.inject_all(began, strikes, expiry + length).await;
-            chaos.lock().aftershocks = None;
+            chaos.lock().restriction = None;
         }
+    }
+
+    /// Spares the test's own clients from now on, and everybody once the `caller` has stopped waiting.
+    fn restrict_faults(&self, caller: &Weak<()>) {
+        let mut targets = self.workers_and_hosts();
+        targets.extend(self.servers().iter().map(|server| Actor::Server(server.id())));
+        self.inner().chaos.lock().restriction = Some(Restriction { caller: caller.clone(), targets });
+    }
+
+    /// Returns the processes at work, except those that are running without a worker.
+    fn workers_and_hosts(&self) -> BTreeSet<Actor> {
+        let mut all = self.inner().chaos.lock().at_work.clone();
+        all.retain(
+            |actor| !matches!(Victim::of(self, *actor), Some(Victim::Process(it)) if !it.has_worker()),
+        );
+        all
     }
 
     /// Extends the time limit by `length`, by a fault that lasts until an expiry, and by the wait for the last sessions.
@@ -214,71 +219,6 @@ impl World {
         possible.max_by_key(|actor| (is_wanted(actor), rng.next_u64()))
     }
 
-    /// Injects a fault into its victim, if that runs, and starts the task that heals it.
-    fn inject(&self, began: Time, mut strike: Strike, call: &str) {
-        let (chaos, timeline) = (self.inner().chaos.clone(), self.inner().timeline.clone());
-        let Some(actor) = strike.victim else { return };
-        let Some(victim) = Victim::of(self, actor) else {
-            chaos.lock().victims.remove(&actor);
-            return;
-        };
-        let mut sessions = timeline.lock().sessions.clone();
-        sessions.retain(|_, session| session.process == actor);
-        // In a later run, the fault must be waiting when its call comes.
-        let lead = Duration::from_millis((strike.moment != Moment::AtOnce).into());
-        strike = victim.closest(strike);
-        strike.after = self.now().since(began).saturating_sub(lead);
-        strike.expires &= !sessions.is_empty() && chaos.lock().spared.is_none();
-        if strike.expires {
-            chaos.lock().spared = Some(self.running_servers().into_keys().collect());
-        }
-        if self.running_servers().contains_key(&actor) {
-            chaos.lock().with_server.insert(actor);
-        }
-        chaos.lock().victims.insert(actor);
-        chaos.lock().paused.extend((strike.effect == Effect::Pause).then_some(actor));
-        if strike.effect == Effect::Shutdown {
-            chaos.lock().stopping.insert(actor);
-        }
-        chaos.lock().struck.push(strike.clone());
-        self.count_fault(if strike.moment == Moment::AtOnce { "chaos" } else { "chaos_at_call" });
-        let text = self.describe_strike(&strike, call);
-        let entry = timeline.begin(actor, EntryKind::Fault, || text);
-        timeline.without_entries(|| victim.inject(self, strike.effect));
-        let world = self.clone();
-        self.spawn(async move {
-            if strike.effect == Effect::Shutdown {
-                world.await_exit(actor).await;
-            }
-            if strike.expires {
-                world
-                    .await_sessions(|| sessions.keys().all(|id| !timeline.lock().sessions.contains_key(id)))
-                    .await;
-                chaos.lock().spared = None;
-            }
-            world.sleep(strike.length).await;
-            timeline.without_entries(|| victim.heal(&world, strike.effect));
-            timeline.end(entry, |_| ());
-            chaos.lock().release(actor);
-        });
-    }
-
-    /// Waits until a host has shut down. Kills it at the end of the grace period.
-    async fn await_exit(&self, host: Actor) {
-        let deadline = self.now() + GRACE_PERIOD;
-        while let Some(victim) = Victim::of(self, host) {
-            // The test itself may have started the next process.
-            if !self.inner().chaos.lock().stopping.contains(&host) {
-                return;
-            }
-            if self.now() >= deadline {
-                return victim.inject(self, Effect::Crash);
-            }
-            self.inner().chaos.lock().overtime += POLL;
-            self.sleep(POLL).await;
-        }
-    }
-
     /// Waits for `condition`, at most for as long as a session can take to expire. The test's own faults may prevent it.
     async fn await_sessions(&self, mut condition: impl FnMut() -> bool) {
         let deadline = self.now() + self.longest_expiry();
@@ -314,30 +254,5 @@ impl World {
         #[cfg(feature = "tokio-no-provider")]
         let own = own.chain(self.inner().hosts.servers());
         own.collect()
-    }
-
-    fn describe_strike(&self, strike: &Strike, call: &str) -> String {
-        let effect = match strike.effect {
-            Effect::Crash => "is killed",
-            Effect::PowerLoss => "loses power",
-            Effect::Pause => "is paused",
-            Effect::Isolation => "is cut off",
-            Effect::Lag => "lags behind the other servers",
-            Effect::Shutdown => "gets SIGTERM",
-            #[cfg(feature = "tokio-no-provider")]
-            Effect::Partition(other) => {
-                &format!("is cut off from {}", self.inner().timeline.lock().name(other))
-            }
-        };
-        match strike.moment {
-            Moment::AtOnce => effect.to_owned(),
-            Moment::BeforeCall => format!("{effect} just before it sends `{call}`"),
-            Moment::AfterCall => {
-                format!("{effect} after `{call}` was executed, before its code sees the result")
-            }
-            Moment::LostReply => {
-                format!("{effect} just as a reply arrives, while it awaits `{call}`; the write was executed")
-            }
-        }
     }
 }

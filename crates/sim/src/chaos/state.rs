@@ -11,6 +11,9 @@ use super::strike::{Moment, Strike};
 use crate::Actor;
 use crate::report::calls::shape_of;
 
+/// How often a condition is checked.
+pub(super) const POLL: Duration = Duration::from_millis(50);
+
 /// A clone is another handle to the same state.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Chaos(Arc<Mutex<ChaosState>>);
@@ -43,14 +46,14 @@ pub(crate) struct ChaosState {
     pub(super) paused: BTreeSet<Actor>,
     /// While a fault waits for an expiry: all that run a server. An election would renew the session.
     pub(super) spared: Option<BTreeSet<Actor>>,
-    pub(super) aftershocks: Option<Aftershocks>,
+    pub(super) restriction: Option<Restriction>,
     /// The tasks that wait for `hits` or `paused` to change.
     waiting: Vec<Waker>,
 }
 
 /// The limits of the faults that strike after the duration. By then, the test may have begun its last checks.
 #[derive(Debug)]
-pub(super) struct Aftershocks {
+pub(super) struct Restriction {
     /// Lives while the test awaits the chaos.
     pub(super) caller: Weak<()>,
     /// The servers, the hosts, and the processes that have a worker.
@@ -111,8 +114,8 @@ impl Chaos {
 
 impl ChaosState {
     pub(super) fn may_strike(&self, actor: Actor) -> bool {
-        let allows = |late: &Aftershocks| late.caller.strong_count() > 0 && late.targets.contains(&actor);
-        self.aftershocks.as_ref().is_none_or(allows)
+        let allows = |late: &Restriction| late.caller.strong_count() > 0 && late.targets.contains(&actor);
+        self.restriction.as_ref().is_none_or(allows)
             && !self.victims.contains(&actor)
             && !self.spared.as_ref().is_some_and(|spared| spared.contains(&actor))
     }
