@@ -44,11 +44,18 @@ impl World {
         self.count_fault(if strike.moment == Moment::AtOnce { "chaos" } else { "chaos_at_call" });
         let text = self.describe_strike(&strike, call);
         let entry = timeline.begin(actor, EntryKind::Fault, || text);
-        timeline.without_entries(|| victim.inject(self, strike.effect));
+        let affected =
+            if strike.effect == Effect::Outage { self.claim_servers(actor) } else { vec![(actor, victim)] };
+        for (_, victim) in &affected {
+            timeline.without_entries(|| victim.inject(self, strike.effect));
+        }
         let world = self.clone();
         self.spawn(async move {
             if strike.effect == Effect::Shutdown {
                 world.await_exit(actor).await;
+            }
+            if strike.effect == Effect::Outage {
+                world.sleep(world.longest_timeout()).await;
             }
             if strike.expires {
                 world
@@ -57,10 +64,26 @@ impl World {
                 chaos.lock().spared = None;
             }
             world.sleep(strike.length).await;
-            timeline.without_entries(|| victim.heal(&world, strike.effect));
+            for (actor, victim) in affected {
+                timeline.without_entries(|| victim.heal(&world, strike.effect));
+                chaos.lock().release(actor);
+            }
             timeline.end(entry, |_| ());
             chaos.lock().release(actor);
         });
+    }
+
+    /// Makes all that run a server the victims of an outage that has struck at `origin`, unless they have a different fault.
+    fn claim_servers(&self, origin: Actor) -> Vec<(Actor, Victim)> {
+        let mut claimed = Vec::new();
+        for actor in self.running_servers().into_keys() {
+            if let Some(victim) = Victim::of(self, actor)
+                && (actor == origin || self.inner().chaos.lock().victims.insert(actor))
+            {
+                claimed.push((actor, victim));
+            }
+        }
+        claimed
     }
 
     /// Waits until a host has shut down. Kills it at the end of the grace period.
@@ -87,6 +110,7 @@ impl World {
             Effect::Isolation => "is cut off",
             Effect::Lag => "lags behind the other servers",
             Effect::Shutdown => "gets SIGTERM",
+            Effect::Outage => "loses the quorum (an outage of all servers)",
             #[cfg(feature = "tokio-no-provider")]
             Effect::Partition(other) => {
                 &format!("is cut off from {}", self.inner().timeline.lock().name(other))
@@ -94,6 +118,7 @@ impl World {
         };
         match strike.moment {
             Moment::AtOnce => effect.to_owned(),
+            Moment::Waiting => format!("{effect} {call}"),
             Moment::BeforeCall => format!("{effect} just before it sends `{call}`"),
             Moment::AfterCall => {
                 format!("{effect} after `{call}` was executed, before its code sees the result")

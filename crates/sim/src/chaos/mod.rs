@@ -3,10 +3,12 @@
 //! | file | contents |
 //! |---|---|
 //! | `strike` | the faults that a seed draws |
+//! | `explore` | the faults that are aimed at the distinct calls and waits of a program |
 //! | `observer`, `state` | how a fault meets a call |
 //! | `injection`, `victim` | what it does to a server, a process or a host, and how it is healed |
 //! | `shrink` | the search for the faults that matter |
 
+mod explore;
 mod injection;
 mod observer;
 mod shrink;
@@ -30,7 +32,7 @@ use state::{POLL, Restriction};
 use strike::Moment;
 use victim::Victim;
 
-pub(crate) use shrink::shrink;
+pub(crate) use shrink::{shorten, shrink};
 pub(crate) use state::Chaos;
 pub(crate) use strike::Strike;
 
@@ -48,8 +50,60 @@ const AFTERSHOCKS: Duration = Duration::from_secs(2);
 const NOTHING_HIT: &str =
     "the chaos has hit nothing; start the hosts or servers first, and give it some seconds";
 
+/// How the faults of a round are chosen.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Method {
+    Chaos,
+    Explore,
+}
+
 impl World {
-    /// Injects random faults into the servers, processes and hosts for `duration`, and heals them.
+    /// Searches your code for bugs: injects faults at its calls and waits for at least `duration`, and heals them.
+    ///
+    /// Call it in place of [`chaos`](Self::chaos), and run at least twenty consecutive seeds, because they take turns with the kinds of
+    /// fault. Each seed is independent of the others, and replays alone.
+    ///
+    /// Each distinct call to quorate and each wait between two calls has a similar chance of a fault, however short or rare it is. That
+    /// covers workers, the `main` of hosts, jobs, shards and the tasks of a session. The waits of a task from `tokio::spawn` cannot be
+    /// observed, so faults strike at its calls and in the 40 ms after them.
+    ///
+    /// Processes are paused or cut off, briefly or until their sessions have expired. They are killed, get SIGTERM, and get back work
+    /// that they had lost. An outage of all servers ends the leases while the sessions survive. The faults of `chaos` are mixed in, and
+    /// every seventh seed is an ordinary chaos, as is a world that has no running worker or host yet. All of quorate's guarantees hold
+    /// throughout, so correct code passes.
+    ///
+    /// From this call on, a worker that returns `Ok` after its session has expired starts again, as it does in production.
+    ///
+    /// It returns once all clients are connected, and the sessions of killed processes have expired. That usually takes about two session
+    /// timeouts longer than `duration`, and at most four of the longest session timeouts and 90 seconds. The added time does not count
+    /// towards [`time_limit`](crate::WorldConfig::time_limit). If you drop the future, no further aimed fault begins.
+    ///
+    /// The world fails as [`Misused`](Failure::Misused) in the same cases as with `chaos`.
+    ///
+    /// ```
+    /// use std::time::Duration;
+    ///
+    /// use quorate::client::{Client, ClientError};
+    ///
+    /// async fn announce(client: Client) -> Result<(), ClientError> {
+    ///     client.put("/address", "10.0.0.1:80").await?;
+    ///     std::future::pending().await
+    /// }
+    ///
+    /// quorate_sim::check(0..2, async |world: quorate_sim::World| {
+    ///     world.process().spawn_worker(announce);
+    ///     world.explore(Duration::from_secs(10)).await;
+    ///     assert!(world.client().exists("/address").linearizable().await.unwrap().is_some());
+    /// });
+    /// ```
+    pub async fn explore(&self, duration: Duration) {
+        self.inner().chaos.lock().points.get_or_insert_default();
+        let round = self.start_round(Method::Explore, duration);
+        select(pin!(round), pin!(self.suspend_time_limit(duration))).await;
+    }
+
+    /// Injects random faults into the servers, processes and hosts for `duration`, and heals them. To test your own code, prefer
+    /// [`explore`](Self::explore), which finds more bugs with the same seeds.
     ///
     /// They crash and restart, lose power, pause, lag, and are cut off. Some faults last until the victim's sessions have expired.
     /// About half strike just before or after a call, or lose its reply. None destroys synced data or changes a clock, so all of
@@ -71,6 +125,10 @@ impl World {
     /// The world fails as [`Misused`](Failure::Misused) if it hits nothing, or if another chaos is running. It also fails if
     /// hosts have started servers, and none of those has served by the end of the run, or a minute after the chaos.
     pub async fn chaos(&self, duration: Duration) {
+        self.start_round(Method::Chaos, duration).await;
+    }
+
+    async fn start_round(&self, method: Method, duration: Duration) {
         let misuse = if duration < POLL {
             NOTHING_HIT
         } else if std::mem::replace(&mut self.inner().chaos.lock().is_running, true) {
@@ -78,13 +136,13 @@ impl World {
         } else {
             // A task of its own heals the faults also if the caller stops waiting.
             let caller = Arc::new(());
-            let task = self.spawn(self.clone().run_chaos(duration, Arc::downgrade(&caller)));
+            let task = self.spawn(self.clone().run_round(method, duration, Arc::downgrade(&caller)));
             return task.await.unwrap_or_default();
         };
         self.inner().checker().fail(Failure::Misused(misuse.to_owned()));
     }
 
-    async fn run_chaos(self, duration: Duration, caller: Weak<()>) {
+    async fn run_round(self, method: Method, duration: Duration, caller: Weak<()>) {
         let (chaos, began) = (&self.inner().chaos, self.now());
         chaos.lock().round += 1;
         chaos.lock().with_server.clear();
@@ -103,12 +161,10 @@ impl World {
                 self.allow_overtime(end - duration);
             }
             self.inject_all(began, script, end).await;
-        } else {
+        } else if method == Method::Chaos || !self.run_scenarios(duration, &caller).await {
             let longest = duration.min(self.inner().config.time_limit);
             self.inject_all(began, Strike::draw_all(self.seed(), round, longest), duration).await;
-            if chaos.lock().has_missed() {
-                self.inner().checker().fail(Failure::Misused(NOTHING_HIT.to_owned()));
-            }
+            self.demand_hit();
             self.inject_aftershocks(began, duration.min(AFTERSHOCKS), &caller).await;
         }
         while !chaos.lock().victims.is_empty() {
@@ -119,6 +175,13 @@ impl World {
         #[cfg(feature = "tokio-no-provider")]
         self.demand_service();
         chaos.lock().is_running = false;
+    }
+
+    /// Fails the world if no fault of this round has struck.
+    fn demand_hit(&self) {
+        if self.inner().chaos.lock().has_missed() {
+            self.inner().checker().fail(Failure::Misused(NOTHING_HIT.to_owned()));
+        }
     }
 
     /// Injects faults for the time `length` after each of the next expiries. A caller that has stopped waiting expects no more faults.
@@ -164,6 +227,15 @@ impl World {
         all
     }
 
+    /// Keeps the time from `after` on from counting towards the time limit. Never returns.
+    async fn suspend_time_limit(&self, after: Duration) {
+        self.sleep(after).await;
+        loop {
+            self.inner().chaos.lock().overtime += QUIET;
+            self.sleep(QUIET).await;
+        }
+    }
+
     /// Extends the time limit by `length`, by a fault that lasts until an expiry, and by the wait for the last sessions.
     fn allow_overtime(&self, length: Duration) {
         let recovery = 2 * self.longest_expiry();
@@ -172,8 +244,12 @@ impl World {
 
     /// Returns how long a session can take to expire.
     fn longest_expiry(&self) -> Duration {
+        self.longest_timeout() + RECOVERY
+    }
+
+    fn longest_timeout(&self) -> Duration {
         let longest = self.inner().timeline.lock().sessions.values().map(|session| session.timeout).max();
-        longest.unwrap_or_default() + RECOVERY
+        longest.unwrap_or_default()
     }
 
     /// Injects each fault when it is due, or when it meets its call. Returns at `end`, counted from the start.
@@ -229,6 +305,17 @@ impl World {
 
     /// Returns whether all servers serve, and the sessions are exactly those of the connected clients.
     fn has_settled(&self) -> bool {
+        if !self.is_serving() {
+            return false;
+        }
+        let timeline = self.inner().timeline.lock();
+        let of_clients =
+            timeline.clients.values().map(|client| client.session.filter(|_| client.is_connected));
+        of_clients.collect::<BTreeSet<_>>() == timeline.sessions.keys().copied().map(Some).collect()
+    }
+
+    /// Returns whether all servers serve, including those of the hosts that are starting.
+    fn is_serving(&self) -> bool {
         #[cfg(feature = "tokio-no-provider")]
         if !self.hosts_without_service().is_empty() {
             return false;
@@ -238,11 +325,7 @@ impl World {
         if self.inner().chaos.lock().with_server.iter().any(is_starting) {
             return false;
         }
-        let timeline = self.inner().timeline.lock();
-        let of_clients =
-            timeline.clients.values().map(|client| client.session.filter(|_| client.is_connected));
         servers.values().all(|status| status.serving)
-            && of_clients.collect::<BTreeSet<_>>() == timeline.sessions.keys().copied().map(Some).collect()
     }
 
     /// Returns the status of each running server, by the actor that runs it.

@@ -8,13 +8,14 @@ use std::time::Duration;
 use parking_lot::Mutex;
 
 use quorate::client::{ClientError, SessionState};
-use quorate::hooks::{ClientEvent, ClientObserver, Observers};
+use quorate::hooks::{ClientEvent, ClientObserver, Observers, TaskKind, TaskObserver};
 use quorate::node::Delivery;
 use quorate::peer::{Answer, Connected, Reply, Request, WatchRequest};
 use quorate::types::{ErrorCode, Read};
 
+use super::explore::kind::Place;
+use super::explore::tasks::Follower;
 use super::state::Chaos;
-use super::strike::Moment;
 use crate::report::calls::{describe_answer, describe_request};
 use crate::report::timeline::{ClientView, EntryKind, SessionView, Timeline};
 use crate::{Actor, World};
@@ -25,6 +26,7 @@ struct Observer {
     process: Actor,
     timeline: Timeline,
     chaos: Chaos,
+    follower: Follower,
     /// The calls without a result.
     calls: Mutex<BTreeMap<u64, Request>>,
 }
@@ -33,6 +35,7 @@ impl World {
     /// Returns what makes the observers for the clients of a process.
     pub(crate) fn observers_for(&self, process: Actor) -> Observers {
         let (timeline, chaos) = (self.inner().timeline.clone(), self.inner().chaos.clone());
+        let follower = self.follower_of(process);
         Arc::new(move || {
             let client = timeline.lock().next_number();
             let view = ClientView { process, session: None, is_connected: false, watches: BTreeSet::new() };
@@ -42,9 +45,20 @@ impl World {
                 process,
                 timeline: timeline.clone(),
                 chaos: chaos.clone(),
+                follower: follower.clone(),
                 calls: Mutex::default(),
             })
         })
+    }
+
+    /// Returns the observer for the `main` of a host.
+    #[cfg(feature = "tokio-no-provider")]
+    pub(crate) fn main_observer(&self, host: Actor) -> Box<dyn TaskObserver> {
+        self.follower_of(host).task(TaskKind::Main)
+    }
+
+    fn follower_of(&self, process: Actor) -> Follower {
+        Follower::new(process, self.inner().chaos.clone(), self.inner().executor().clone())
     }
 }
 
@@ -55,7 +69,11 @@ impl ClientObserver for Observer {
         }
         let call = self.timeline.begin(self.process, EntryKind::Call, || describe_request(request));
         self.calls.lock().insert(call, request.clone());
-        self.chaos.offer(self.process, Moment::BeforeCall, || describe_request(request));
+        self.follower.begin_call();
+        self.offer(
+            if request.as_write().is_some() { Place::BeforeWrite } else { Place::BeforeRead },
+            request,
+        );
         call
     }
 
@@ -90,9 +108,7 @@ impl ClientObserver for Observer {
             Delivery::Reply(Reply { result: Ok(Answer::Written(_)), .. }) => {
                 let calls = self.calls.lock();
                 let write = calls.values().find(|request| request.as_write().is_some());
-                return !write.is_some_and(|write| {
-                    self.chaos.offer(self.process, Moment::LostReply, || describe_request(write))
-                });
+                return !write.is_some_and(|write| self.offer(Place::Reply, write));
             }
             _ => {}
         }
@@ -101,6 +117,10 @@ impl ClientObserver for Observer {
 
     fn poll_running(&self, context: &mut Context<'_>) -> Poll<()> {
         self.chaos.poll(context, |chaos| chaos.lets_run(self.process))
+    }
+
+    fn task(&self, kind: TaskKind) -> Option<Box<dyn TaskObserver>> {
+        Some(self.follower.task(kind))
     }
 }
 
@@ -135,14 +155,25 @@ impl Observer {
             view.watches.extend(watched.map(|(path, is_persistent)| (path.to_string(), is_persistent)))
         });
         if matches!(result, Ok(_) | Err(ClientError::Refused(_))) {
-            self.chaos.offer(self.process, Moment::AfterCall, || describe_request(&request));
+            self.offer(
+                if request.as_write().is_some() { Place::AfterWrite } else { Place::AfterRead },
+                &request,
+            );
         }
+    }
+
+    /// Returns whether a fault strikes.
+    fn offer(&self, place: Place, request: &Request) -> bool {
+        self.follower.visit_call(place, request);
+        self.chaos.offer(self.process, place.moment(), || describe_request(request))
     }
 
     fn end(&self, call: u64, kind: EntryKind, outcome: impl FnOnce() -> String) -> Option<Request> {
         self.timeline
             .end(call, |entry| (entry.kind, entry.text) = (kind, format!("{} -> {}", entry.text, outcome())));
-        self.calls.lock().remove(&call)
+        let request = self.calls.lock().remove(&call)?;
+        self.follower.end_call(&request);
+        Some(request)
     }
 
     fn connected(&self, &Connected { session, timeout_millis, resumed, .. }: &Connected) {

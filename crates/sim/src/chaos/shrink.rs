@@ -43,3 +43,38 @@ pub(crate) fn shrink(mut struck: Vec<Strike>, mut attempt: impl FnMut(Vec<Strike
         }
     }
 }
+
+/// Removes runs of consecutive faults, from long runs to single faults, and returns the rest. It precedes [`shrink`] after `explore`.
+///
+/// The faults of `explore` follow one another, and each delays the program. Without one of them, the program may pass the next fault's
+/// point before that fault is due, so this also tries the later faults earlier.
+pub(crate) fn shorten(
+    mut struck: Vec<Strike>,
+    mut attempt: impl FnMut(Vec<Strike>) -> Option<Vec<Strike>>,
+) -> Vec<Strike> {
+    let mut length = struck.len();
+    while length > 1 {
+        length = length.div_ceil(2);
+        let mut start = 0;
+        while start < struck.len() && length < struck.len() {
+            match without(&struck, start, length).into_iter().find_map(&mut attempt) {
+                Some(fewer) => struck = fewer,
+                None => start += length,
+            }
+        }
+    }
+    struck
+}
+
+/// Returns the scripts without a run of faults: one that closes the gap in time, if there is a gap, and one that keeps it.
+fn without(struck: &[Strike], start: usize, length: usize) -> Vec<Vec<Strike>> {
+    let mut kept = struck.to_vec();
+    let removed = kept.drain(start..struck.len().min(start + length)).next();
+    let (Some(removed), Some(next)) = (removed, kept.get(start)) else { return vec![kept] };
+    let gap = next.after.saturating_sub(removed.after);
+    let mut closed = kept.clone();
+    for strike in closed.iter_mut().skip(start).filter(|strike| strike.round == removed.round) {
+        strike.after = strike.after.saturating_sub(gap);
+    }
+    vec![closed, kept]
+}

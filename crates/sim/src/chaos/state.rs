@@ -7,6 +7,11 @@ use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard};
 
+use quorate::types::Time;
+
+use super::explore::kind::Place;
+use super::explore::points::{Aim, Points};
+use super::explore::position::point_name;
 use super::strike::{Moment, Strike};
 use crate::Actor;
 use crate::report::calls::shape_of;
@@ -47,11 +52,17 @@ pub(crate) struct ChaosState {
     /// While a fault waits for an expiry: all that run a server. An election would renew the session.
     pub(super) spared: Option<BTreeSet<Actor>>,
     pub(super) restriction: Option<Restriction>,
+    /// The calls and waits of the program, from the first call of `explore` on.
+    pub(super) points: Option<Points>,
+    /// The fault that `explore` is looking for a point for.
+    pub(super) aimed: Option<(Aim, Strike)>,
+    /// The process that was last seen to run a job or a shard.
+    pub(super) last_owner: Option<Actor>,
     /// The tasks that wait for `hits` or `paused` to change.
     waiting: Vec<Waker>,
 }
 
-/// The limits of the faults that strike after the duration. By then, the test may have begun its last checks.
+/// The limits of the faults that can strike after the duration. By then, the test may have begun its last checks.
 #[derive(Debug)]
 pub(super) struct Restriction {
     /// Lives while the test awaits the chaos.
@@ -65,7 +76,12 @@ impl Chaos {
         self.0.lock()
     }
 
-    /// Offers a moment of a call to the faults that wait. Returns whether one strikes.
+    /// Returns whether the test has called `explore` in this world.
+    pub(crate) fn has_explored(&self) -> bool {
+        self.lock().points.is_some()
+    }
+
+    /// Offers a wait, or a moment of a call, to the faults that wait. Returns whether one strikes.
     pub(super) fn offer(&self, process: Actor, moment: Moment, call: impl FnOnce() -> String) -> bool {
         let mut state = self.lock();
         if !state.is_running {
@@ -76,7 +92,7 @@ impl Chaos {
             return false;
         }
         let call = call();
-        let shape = shape_of(&call);
+        let shape = if moment == Moment::Waiting { point_name(&call) } else { shape_of(&call) };
         let fits = |strike: &Strike| {
             strike.moment == moment
                 && strike.victim.is_none_or(|victim| victim == process)
@@ -113,6 +129,17 @@ impl Chaos {
 }
 
 impl ChaosState {
+    /// Counts a visit of a point. If the aimed fault chooses it, arms that fault for the [offer](Chaos::offer) that must follow.
+    pub(super) fn visit(&mut self, now: Time, process: Actor, place: Place, text: &str) {
+        let Some(points) = &mut self.points else { return };
+        let visit = points.visit(now, place, text);
+        if self.may_strike(process)
+            && let Some((_, strike)) = self.aimed.take_if(|(aim, _)| aim.strikes(process, visit))
+        {
+            self.armed.push(Strike { moment: place.moment(), ..strike });
+        }
+    }
+
     pub(super) fn may_strike(&self, actor: Actor) -> bool {
         let allows = |late: &Restriction| late.caller.strong_count() > 0 && late.targets.contains(&actor);
         self.restriction.as_ref().is_none_or(allows)

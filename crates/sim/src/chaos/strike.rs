@@ -23,7 +23,7 @@ pub(crate) struct Strike {
     /// Decides among the possible victims.
     pub(super) lot: u64,
     pub(super) victim: Option<Actor>,
-    /// The [shape](crate::report::calls::shape_of) of its call.
+    /// The [shape](crate::report::calls::shape_of) of its call, or the name of its wait.
     pub(super) call: Option<String>,
 }
 
@@ -35,6 +35,8 @@ pub(super) enum Moment {
     AfterCall,
     /// A write was executed, and the connection breaks in place of its reply.
     LostReply,
+    /// A task has begun to wait for something other than a call.
+    Waiting,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -47,6 +49,8 @@ pub(super) enum Effect {
     Lag,
     /// A host gets SIGTERM, and starts again after it has exited.
     Shutdown,
+    /// The victim and all other processes have no quorum for a session timeout, and then for the fault's length.
+    Outage,
     /// A host is cut off from this other host only.
     #[cfg(feature = "tokio-no-provider")]
     Partition(Actor),

@@ -52,7 +52,8 @@ impl Victim {
     pub(super) fn inject(&self, world: &World, effect: Effect) {
         match self {
             Self::Server(server) => match effect {
-                Effect::Crash => server.crash(),
+                // Isolation would leave a single voter its quorum.
+                Effect::Crash | Effect::Outage => server.crash(),
                 Effect::PowerLoss => server.power_loss(),
                 Effect::Pause => server.pause(),
                 Effect::Lag => {
@@ -71,7 +72,7 @@ impl Victim {
                 Effect::PowerLoss => host.power_loss(),
                 Effect::Shutdown => host.send_sigterm(),
                 Effect::Pause => host.pause(),
-                Effect::Isolation | Effect::Lag => host.isolate(),
+                Effect::Isolation | Effect::Lag | Effect::Outage => host.isolate(),
                 Effect::Partition(other) => {
                     if let Some(other) = world.inner().hosts.find(other) {
                         host.partition(&other);
@@ -84,7 +85,7 @@ impl Victim {
     pub(super) fn heal(&self, world: &World, effect: Effect) {
         match self {
             Self::Server(server) => match effect {
-                Effect::Crash | Effect::PowerLoss => server.restart(),
+                Effect::Crash | Effect::PowerLoss | Effect::Outage => server.restart(),
                 Effect::Pause => server.resume(),
                 Effect::Lag => world
                     .servers()
@@ -101,7 +102,7 @@ impl Victim {
             Self::Host(host) => match effect {
                 Effect::Crash | Effect::PowerLoss | Effect::Shutdown => host.restart(),
                 Effect::Pause => host.resume(),
-                Effect::Isolation | Effect::Lag | Effect::Partition(_) => host.rejoin(),
+                Effect::Isolation | Effect::Lag | Effect::Outage | Effect::Partition(_) => host.rejoin(),
             },
         }
     }

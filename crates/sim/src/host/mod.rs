@@ -24,7 +24,7 @@ use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 
-use quorate::hooks::StreamNetwork;
+use quorate::hooks::{Observed, StreamNetwork};
 use quorate::peer::{Role, Status};
 use quorate::types::{ClusterId, Time};
 
@@ -274,7 +274,10 @@ impl Host {
             .and_then(|runtime| runtime.with_clients(world, &self.clients_runtime));
         world.inner().executor().spawn(self.actor(), "host", async move {
             let ended = match runtime {
-                Ok(runtime) => runtime.run(async move { main(ip).await }, tick).await,
+                Ok(runtime) => {
+                    let observer = Some(host.world.main_observer(host.actor()));
+                    runtime.run(async move { Observed::new(main(ip), observer).await }, tick).await
+                }
                 Err(failure) => Err(failure),
             };
             let is_stopping = host.world.inner().chaos.lock().stopping.contains(&host.actor());

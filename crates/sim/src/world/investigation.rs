@@ -6,7 +6,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use futures::future::LocalBoxFuture;
 
-use crate::chaos::{Strike, shrink};
+use crate::chaos::{Strike, shorten, shrink};
 use crate::report::{DIVERGENCE_ADVICE, LogRecorder, REPLAY_ADVICE, narrate, panics};
 use crate::{Failure, KeptEvents, Page, World, WorldConfig};
 
@@ -40,6 +40,7 @@ pub(super) struct Failed {
     pub(super) failure: Failure,
     hash: u64,
     may_not_replay: bool,
+    has_explored: bool,
     script: Option<Vec<Strike>>,
     struck: Vec<Strike>,
     story: String,
@@ -69,13 +70,18 @@ impl Trial<'_, '_> {
             notes.extend(first.may_not_replay.then(|| format!("{REPLAY_ADVICE}.\n")));
         }
         let (mut best, mut polls) = (again.unwrap_or(first), 0);
-        shrink(best.struck.clone(), |fewer| {
+        let (mut struck, has_explored) = (best.struck.clone(), best.has_explored);
+        let mut attempt = |fewer| {
             let run = (polls < SHRINK_POLLS)
                 .then(|| self.run_as(Some(Replay { script: Some(fewer), ..Replay::default() })))?;
             polls += run.polls;
             best = alike(run)?;
             Some(best.struck.clone())
-        });
+        };
+        if has_explored {
+            struck = shorten(struck, &mut attempt);
+        }
+        shrink(struck, attempt);
         if wants_page || matches!(failure, Failure::Violated { .. }) {
             let replay = Replay { script: best.script.clone(), shows_servers: true };
             best = alike(self.run_as(Some(replay))).unwrap_or(best);
@@ -122,6 +128,7 @@ impl Trial<'_, '_> {
                 failure,
                 hash: world.trace_hash(),
                 may_not_replay: world.may_not_replay(),
+                has_explored: chaos.has_explored(),
                 script,
                 struck,
                 story,

@@ -14,7 +14,10 @@ use quorate::recipes::across_sessions;
 
 #[cfg(feature = "tokio-no-provider")]
 use crate::Host;
-use crate::{Failure, Process, World};
+use crate::report::timeline::EntryKind;
+use crate::{Actor, Failure, Process, World};
+
+const OK_AFTER_EXPIRY: &str = "returns `Ok` after the expiry, so it never runs again; in production and with `explore`, it would restart";
 
 type Work = dyn Fn(Client) -> BoxFuture<'static, Result<(), String>> + Send + Sync;
 
@@ -30,6 +33,9 @@ impl World {
     /// `work` starts again with a new client after its session has expired, as in [`across_sessions`], and after each restart of the
     /// host. Any other error fails the world. If it returns `Ok`, it never runs again: its session is closed, and the host exits.
     /// If it returns after the [chaos](Self::chaos) has sent SIGTERM, it starts again, whatever its result.
+    ///
+    /// Once the test has called [`explore`](Self::explore), `work` also starts again if it returns `Ok` after its session has expired, as
+    /// in production. That matters for a `while let` loop over a watch, which an expiry ends.
     pub fn worker<F, E>(&self, name: &str, work: impl Fn(Client) -> F + Send + Sync + 'static) -> Host
     where
         F: Future<Output = Result<(), E>> + Send + 'static,
@@ -94,20 +100,28 @@ impl Process {
 fn supervised(world: &World, host: String, work: Arc<Work>) -> Arc<Work> {
     let (checker, executor) = (world.inner().checker().clone(), world.inner().executor().clone());
     let (timeline, chaos) = (world.inner().timeline.clone(), world.inner().chaos.clone());
-    let is_stopping = move || {
-        let process = timeline.lock().running;
-        process.is_some_and(|process| chaos.lock().stopping.contains(&process))
-    };
-    let shared = Arc::new((checker, executor, host, work, is_stopping, AtomicBool::new(false)));
+    let shared = Arc::new((checker, executor, timeline, chaos, host, work, AtomicBool::new(false)));
     Arc::new(move |client| {
         let shared = Arc::clone(&shared);
         Box::pin(async move {
-            let (checker, executor, host, work, is_stopping, is_done) = &*shared;
-            let result = if is_done.load(Ordering::Relaxed) { Ok(()) } else { work(client.clone()).await };
+            let (checker, executor, timeline, chaos, host, work, is_done) = &*shared;
+            if is_done.load(Ordering::Relaxed) {
+                return Ok(());
+            }
+            let result = work(client.clone()).await;
+            let process = timeline.lock().running.unwrap_or(Actor::World);
+            let is_stopping = chaos.lock().stopping.contains(&process);
+            let has_expired = client.state() == SessionState::Expired;
             match &result {
-                _ if is_stopping() => {}
-                Ok(()) => is_done.store(true, Ordering::Relaxed),
-                Err(_) if client.state() == SessionState::Expired => {}
+                _ if is_stopping => {}
+                Ok(()) if has_expired && chaos.has_explored() => {}
+                Ok(()) => {
+                    is_done.store(true, Ordering::Relaxed);
+                    if has_expired {
+                        timeline.add(process, EntryKind::Session, || OK_AFTER_EXPIRY.to_owned());
+                    }
+                }
+                Err(_) if has_expired => {}
                 Err(error) => checker.fail(Failure::HostFailed {
                     at: executor.now(),
                     host: host.clone(),

@@ -1,0 +1,220 @@
+//! Follows the futures of a user's program, and offers their calls and waits to the faults.
+//!
+//! Futures are nested: a job runs within a session's work, which runs within `main`. A call or a wait belongs to the innermost one.
+
+use std::cell::RefCell;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::task::{Context, Poll, Wake, Waker};
+use std::time::Duration;
+
+use futures::task::AtomicWaker;
+use parking_lot::Mutex;
+
+use quorate::hooks::{TaskKind, TaskObserver};
+use quorate::peer::Request;
+use quorate::types::Time;
+
+use super::kind::Place;
+use super::position::{Origin, Position};
+use crate::chaos::state::Chaos;
+use crate::report::calls::describe_request;
+use crate::{Actor, Executor};
+
+/// Tokio has no stable hook for the polls of a task from `tokio::spawn`. These times after its calls stand in for its waits.
+const LIKELY_WAITS_MILLIS: [u64; 5] = [1, 4, 8, 16, 40];
+
+thread_local! {
+    /// The observed futures that are being polled, from the outermost.
+    static STACK: RefCell<Vec<Frame>> = const { RefCell::new(Vec::new()) };
+}
+
+/// Follows code of one process. It does nothing in a world that has not called `explore`.
+#[derive(Clone, Debug)]
+pub(in crate::chaos) struct Follower {
+    process: Actor,
+    chaos: Chaos,
+    executor: Executor,
+    /// The time of the last likely wait that is scheduled.
+    scheduled_until: Arc<Mutex<Time>>,
+}
+
+impl Follower {
+    pub(in crate::chaos) fn new(process: Actor, chaos: Chaos, executor: Executor) -> Self {
+        Self { process, chaos, executor, scheduled_until: Arc::default() }
+    }
+
+    pub(in crate::chaos) fn task(&self, kind: TaskKind) -> Box<dyn TaskObserver> {
+        let position = Arc::new(Mutex::new(Position::new(kind)));
+        Box::new(Task { follower: self.clone(), position, wakes: Arc::default() })
+    }
+
+    pub(in crate::chaos) fn begin_call(&self) {
+        if let Some(position) = current() {
+            position.lock().begin_call();
+        }
+    }
+
+    pub(in crate::chaos) fn end_call(&self, request: &Request) {
+        match current() {
+            Some(position) => position.lock().end_call(describe_request(request)),
+            None => self.schedule_likely_waits(request),
+        }
+    }
+
+    pub(in crate::chaos) fn visit_call(&self, place: Place, request: &Request) {
+        if let Some(call) = self.describe_if_wanted(request) {
+            self.chaos.lock().visit(self.executor.now(), self.process, place, &call);
+        }
+    }
+
+    /// Describes a call unless quorate makes it for itself, for example to wait in the line of a lock.
+    fn describe_if_wanted(&self, request: &Request) -> Option<String> {
+        if !self.chaos.has_explored() || current().is_some_and(|it| it.lock().kind == TaskKind::Recipe) {
+            return None;
+        }
+        let call = describe_request(request);
+        // The user's fenced writes begin with a check of the lock's node.
+        let is_of_lock = call.contains("/_c_") && !call.starts_with("multi [check");
+        (!is_of_lock && !call.contains(" /zookeeper")).then_some(call)
+    }
+
+    fn schedule_likely_waits(&self, request: &Request) {
+        let (now, mut until) = (self.executor.now(), self.scheduled_until.lock());
+        if now < *until {
+            return;
+        }
+        let Some(call) = self.describe_if_wanted(request) else { return };
+        for millis in LIKELY_WAITS_MILLIS {
+            let (follower, text) = (self.clone(), format!("{millis}ms after `{call}` has returned"));
+            *until = now + Duration::from_millis(millis);
+            self.executor.at(*until, move || _ = follower.offer_wait(Place::LikelyWait, text));
+        }
+    }
+
+    /// Returns whether a fault strikes.
+    fn offer_wait(&self, place: Place, text: String) -> bool {
+        self.chaos.lock().visit(self.executor.now(), self.process, place, &text);
+        self.chaos.offer(self.process, place.moment(), || text)
+    }
+}
+
+#[derive(Debug)]
+struct Task {
+    follower: Follower,
+    position: Arc<Mutex<Position>>,
+    wakes: Arc<Wakes>,
+}
+
+impl TaskObserver for Task {
+    fn poll(&mut self, context: &mut Context<'_>, poll: &mut dyn FnMut(&mut Context<'_>) -> Poll<()>) {
+        if !self.follower.chaos.has_explored() {
+            self.position.lock().origin = Origin::Unknown;
+            _ = poll(context);
+            return;
+        }
+        self.wakes.outer.register(context.waker());
+        let was_woken = !self.wakes.is_asleep.swap(true, Ordering::Relaxed);
+        if was_woken {
+            self.resume();
+        }
+        let entered = Entered::new(Arc::clone(&self.position));
+        let result = poll(&mut Context::from_waker(&Waker::from(Arc::clone(&self.wakes))));
+        let inner = entered.leave();
+        if result.is_ready() {
+            return;
+        }
+        let own = if was_woken { Inner::Advanced } else { Inner::Waiting };
+        with_frame(|outer| outer.inner = outer.inner.max(own));
+        if was_woken {
+            self.suspend(inner);
+        }
+    }
+}
+
+impl Task {
+    fn resume(&self) {
+        let position = self.position.lock();
+        if let Some(length) = position.waited(self.follower.executor.now())
+            && let Some(points) = &mut self.follower.chaos.lock().points
+        {
+            points.end_wait(&position.describe(), length);
+        }
+    }
+
+    fn suspend(&self, inner: Inner) {
+        let mut position = self.position.lock();
+        let is_own_wait = match inner {
+            _ if position.kind == TaskKind::Recipe => false,
+            Inner::Absent => true,
+            // Without calls of its own, it only supervises the inner future.
+            Inner::Waiting => position.has_called(),
+            Inner::Advanced => false,
+        };
+        if !is_own_wait || !position.suspend(self.follower.executor.now()) {
+            return;
+        }
+        if matches!(position.kind, TaskKind::Job | TaskKind::Shard) {
+            self.follower.chaos.lock().last_owner = Some(self.follower.process);
+        }
+        if self.follower.offer_wait(Place::Wait, position.describe()) {
+            position.interrupt();
+        }
+    }
+}
+
+/// Tells a poll that a future has asked for from one that a neighbour in its task has caused, such as the timer of a lease.
+#[derive(Debug, Default)]
+struct Wakes {
+    is_asleep: AtomicBool,
+    outer: AtomicWaker,
+}
+
+impl Wake for Wakes {
+    fn wake(self: Arc<Self>) {
+        self.is_asleep.store(false, Ordering::Relaxed);
+        self.outer.wake();
+    }
+}
+
+struct Frame {
+    position: Arc<Mutex<Position>>,
+    inner: Inner,
+}
+
+/// What the observed futures within a future have done during its poll.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Inner {
+    Absent,
+    Waiting,
+    Advanced,
+}
+
+/// The top frame of the stack. It is also removed if the poll panics.
+struct Entered;
+
+impl Entered {
+    fn new(position: Arc<Mutex<Position>>) -> Self {
+        STACK.with_borrow_mut(|stack| stack.push(Frame { position, inner: Inner::Absent }));
+        Self
+    }
+
+    fn leave(self) -> Inner {
+        with_frame(|frame| frame.inner).unwrap_or(Inner::Absent)
+    }
+}
+
+impl Drop for Entered {
+    fn drop(&mut self) {
+        STACK.with_borrow_mut(Vec::pop);
+    }
+}
+
+fn with_frame<T>(action: impl FnOnce(&mut Frame) -> T) -> Option<T> {
+    STACK.with_borrow_mut(|stack| stack.last_mut().map(action))
+}
+
+/// Returns the position of the innermost future that is being polled.
+fn current() -> Option<Arc<Mutex<Position>>> {
+    with_frame(|frame| Arc::clone(&frame.position))
+}
