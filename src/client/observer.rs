@@ -52,6 +52,8 @@ pub enum TaskKind {
     Shard,
     /// A recipe's own code, which may contain a job or a shard.
     Recipe,
+    /// The method of a recipe with this name, whose requests are one call to the application.
+    Method(&'static str),
 }
 
 /// A future whose polls pass through its observer. Outside the simulator it has none.

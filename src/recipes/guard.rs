@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures::FutureExt as _;
 use futures::future::{BoxFuture, Either, Shared, join, select};
 
-use crate::client::{Client, ClientError, Created, LostMark, Multi, SendCommand, WatchItem};
+use crate::client::{Client, ClientError, Created, LostMark, Multi, SendCommand, TaskKind, WatchItem};
 use crate::types::{ErrorCode, ExpectedVersion, Refusal, WatchEventKind, WriteResult, ZnodePath, Zxid};
 
 use super::RecipeError;
@@ -159,7 +159,8 @@ impl Guard {
     ///
     /// Returns an error if the session has ended. The end of the session also releases the guard.
     pub async fn release(self) -> Result<(), RecipeError> {
-        self.place.leave().await
+        let client = self.place.client().clone();
+        client.observed(TaskKind::Method("release"), pin!(self.place.leave())).await
     }
 }
 

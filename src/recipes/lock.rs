@@ -1,6 +1,7 @@
+use std::pin::pin;
 use std::time::Duration;
 
-use crate::client::Client;
+use crate::client::{Client, TaskKind};
 use crate::types::{PathError, SessionId, ZnodePath};
 
 use super::exclusion::{Kind, Verdict, verdict};
@@ -125,6 +126,10 @@ impl Lock {
 
     /// Like [`acquire_as`](Self::acquire_as), but also returns the session that it has last waited for.
     pub(super) async fn take_over(&self, kind: Kind) -> Result<(Guard, Option<SessionId>), RecipeError> {
+        self.client.observed(TaskKind::Method("acquire"), pin!(self.wait_in_line(kind))).await
+    }
+
+    async fn wait_in_line(&self, kind: Kind) -> Result<(Guard, Option<SessionId>), RecipeError> {
         let Self { client, path, name } = self;
         let mut place = Place::join(client, path, kind.markers(), name).await?;
         let mut predecessor = None;
@@ -163,6 +168,10 @@ impl Lock {
 
     /// Like [`acquire_as`](Self::acquire_as), but returns `None` instead of waiting.
     pub(super) async fn try_acquire_as(&self, kind: Kind) -> Result<Option<Guard>, RecipeError> {
+        self.client.observed(TaskKind::Method("try_acquire"), pin!(self.take_if_free(kind))).await
+    }
+
+    async fn take_if_free(&self, kind: Kind) -> Result<Option<Guard>, RecipeError> {
         let place = Place::try_join(&self.client, &self.path, kind.markers(), &self.name).await?;
         let names = names(&self.client, &self.path).await?;
         if verdict(&names, place.path().name()).ok_or_else(|| place.removed())? == Verdict::Hold {

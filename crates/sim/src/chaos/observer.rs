@@ -172,7 +172,7 @@ impl Observer {
         self.timeline
             .end(call, |entry| (entry.kind, entry.text) = (kind, format!("{} -> {}", entry.text, outcome())));
         let request = self.calls.lock().remove(&call)?;
-        self.follower.end_call(&request);
+        self.follower.end_call(|| describe_request(&request));
         Some(request)
     }
 

@@ -40,12 +40,14 @@ pub(in crate::chaos) enum Place {
     Wait,
     /// A task whose waits cannot be observed has made a call some milliseconds ago.
     LikelyWait,
+    /// It has begun to acquire or release a lock.
+    InRecipe,
 }
 
 impl Kind {
     /// Returns how promising this fault is at a place, from 0 to 1.
     pub(super) fn weight_at(self, place: Place) -> f64 {
-        use Place::{AfterRead, AfterWrite, BeforeRead, BeforeWrite, LikelyWait, Reply, Wait};
+        use Place::{AfterRead, AfterWrite, BeforeRead, BeforeWrite, InRecipe, LikelyWait, Reply, Wait};
         match (self, place) {
             (Self::Timeout | Self::Exile | Self::Outage, Reply) => 1.0,
             // A lost reply is a broken connection, which only those three explain.
@@ -58,7 +60,7 @@ impl Kind {
                 0.1
             }
             // Calls fail after an expiry, so a frozen process does its harm elsewhere.
-            (Self::Freeze, BeforeRead | AfterRead) => 0.1,
+            (Self::Freeze, BeforeRead | AfterRead | InRecipe) => 0.1,
             _ => 0.3,
         }
     }
@@ -98,7 +100,7 @@ impl Place {
             Self::BeforeRead | Self::BeforeWrite => Moment::BeforeCall,
             Self::AfterRead | Self::AfterWrite => Moment::AfterCall,
             Self::Reply => Moment::LostReply,
-            Self::Wait | Self::LikelyWait => Moment::Waiting,
+            Self::Wait | Self::LikelyWait | Self::InRecipe => Moment::Waiting,
         }
     }
 }

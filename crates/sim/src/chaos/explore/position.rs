@@ -102,6 +102,11 @@ impl Position {
         }
     }
 
+    /// Returns whether the task runs quorate's code instead of the user's.
+    pub(super) fn is_internal(&self) -> bool {
+        matches!(self.kind, TaskKind::Recipe | TaskKind::Method(_))
+    }
+
     pub(super) fn has_called(&self) -> bool {
         matches!(self.origin, Origin::Call(_))
     }

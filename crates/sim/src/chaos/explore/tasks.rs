@@ -45,6 +45,11 @@ impl Follower {
     }
 
     pub(in crate::chaos) fn task(&self, kind: TaskKind) -> Box<dyn TaskObserver> {
+        if let TaskKind::Method(name) = kind
+            && self.is_in_user_code()
+        {
+            self.offer_wait(Place::InRecipe, format!("as it calls `{name}`"));
+        }
         let position = Arc::new(Mutex::new(Position::new(kind)));
         Box::new(Task { follower: self.clone(), position, wakes: Arc::default() })
     }
@@ -55,36 +60,36 @@ impl Follower {
         }
     }
 
-    pub(in crate::chaos) fn end_call(&self, request: &Request) {
+    pub(in crate::chaos) fn end_call(&self, describe: impl FnOnce() -> String) {
+        if !self.is_in_user_code() {
+            return;
+        }
         match current() {
-            Some(position) => position.lock().end_call(describe_request(request)),
-            None => self.schedule_likely_waits(request),
+            Some(position) => position.lock().end_call(describe()),
+            None => self.schedule_likely_waits(&describe()),
         }
     }
 
     pub(in crate::chaos) fn visit_call(&self, place: Place, request: &Request) {
-        if let Some(call) = self.describe_if_wanted(request) {
+        if !self.is_in_user_code() {
+            return;
+        }
+        let call = describe_request(request);
+        if !is_bookkeeping(&call) {
             self.chaos.lock().visit(self.executor.now(), self.process, place, &call);
         }
     }
 
-    /// Describes a call unless quorate makes it for itself, for example to wait in the line of a lock.
-    fn describe_if_wanted(&self, request: &Request) -> Option<String> {
-        if !self.chaos.has_explored() || current().is_some_and(|it| it.lock().kind == TaskKind::Recipe) {
-            return None;
-        }
-        let call = describe_request(request);
-        // The user's fenced writes begin with a check of the lock's node.
-        let is_of_lock = call.contains("/_c_") && !call.starts_with("multi [check");
-        (!is_of_lock && !call.contains(" /zookeeper")).then_some(call)
+    /// Returns whether the world is being explored, and the running code is not known to be quorate's own.
+    fn is_in_user_code(&self) -> bool {
+        self.chaos.has_explored() && current().is_none_or(|position| !position.lock().is_internal())
     }
 
-    fn schedule_likely_waits(&self, request: &Request) {
+    fn schedule_likely_waits(&self, call: &str) {
         let (now, mut until) = (self.executor.now(), self.scheduled_until.lock());
-        if now < *until {
+        if now < *until || is_bookkeeping(call) {
             return;
         }
-        let Some(call) = self.describe_if_wanted(request) else { return };
         for millis in LIKELY_WAITS_MILLIS {
             let (follower, text) = (self.clone(), format!("{millis}ms after `{call}` has returned"));
             *until = now + Duration::from_millis(millis);
@@ -97,6 +102,13 @@ impl Follower {
         self.chaos.lock().visit(self.executor.now(), self.process, place, &text);
         self.chaos.offer(self.process, place.moment(), || text)
     }
+}
+
+/// Returns whether quorate makes a call for itself, for example to watch the node of a lock.
+fn is_bookkeeping(call: &str) -> bool {
+    // The user's fenced writes begin with a check of that node.
+    let is_of_lock = call.contains("/_c_") && !call.starts_with("multi [check");
+    is_of_lock || call.contains(" /zookeeper")
 }
 
 #[derive(Debug)]
@@ -122,6 +134,10 @@ impl TaskObserver for Task {
         let result = poll(&mut Context::from_waker(&Waker::from(Arc::clone(&self.wakes))));
         let inner = entered.leave();
         if result.is_ready() {
+            let kind = self.position.lock().kind;
+            if let TaskKind::Method(name) = kind {
+                self.follower.end_call(|| name.to_owned());
+            }
             return;
         }
         let own = if was_woken { Inner::Advanced } else { Inner::Waiting };
@@ -145,7 +161,7 @@ impl Task {
     fn suspend(&self, inner: Inner) {
         let mut position = self.position.lock();
         let is_own_wait = match inner {
-            _ if position.kind == TaskKind::Recipe => false,
+            _ if position.is_internal() => false,
             Inner::Absent => true,
             // Without calls of its own, it only supervises the inner future.
             Inner::Waiting => position.has_called(),
