@@ -132,9 +132,9 @@ impl ChaosState {
     /// Counts a visit of a point. If the aimed fault chooses it, arms that fault for the [offer](Chaos::offer) that must follow.
     pub(super) fn visit(&mut self, now: Time, process: Actor, place: Place, text: &str) {
         let Some(points) = &mut self.points else { return };
-        let visit = points.visit(now, place, text);
+        let point = points.visit(now, place, text);
         if self.may_strike(process)
-            && let Some((_, strike)) = self.aimed.take_if(|(aim, _)| aim.strikes(process, visit))
+            && let Some((_, strike)) = self.aimed.take_if(|(aim, _)| aim.strikes(process, point))
         {
             self.armed.push(Strike { moment: place.moment(), ..strike });
         }

@@ -6,10 +6,11 @@ use std::time::Duration;
 
 use futures::future::select;
 
+use quorate::peer::Role;
 use quorate::types::{SeededRng, Time};
 
 use super::kind::Kind;
-use super::points::{Aim, Focus};
+use super::points::Focus;
 use super::scenario::{Step, scenarios};
 use crate::chaos::state::{Chaos, ChaosState, POLL};
 use crate::chaos::strike::{Strike, up_to};
@@ -71,6 +72,7 @@ impl Explorer<'_> {
             Step::Several(kind) => self.several(kind).await,
             Step::Takeover(kind) => self.takeover(kind).await,
             Step::SlowStart => self.slow_start().await,
+            Step::LateRestart => self.late_restart().await,
             Step::HandBack => self.hand_back().await,
             Step::Lags => self.lags().await,
             Step::Random => {
@@ -114,10 +116,7 @@ impl Explorer<'_> {
         if !has_struck {
             self.strike_somewhere(kind).await;
         }
-        // A killed victim may stay down until its session expires, which the next step must not miss.
-        if kind != Kind::Kill {
-            self.await_healing().await;
-        }
+        self.await_healing().await;
     }
 
     async fn slow_start(&mut self) {
@@ -140,6 +139,15 @@ impl Explorer<'_> {
         }
     }
 
+    async fn late_restart(&mut self) {
+        self.one(Kind::LongKill).await;
+        if !self.strike_at_point(Kind::LongStall, Focus::NewPoints, self.world.now() + REST).await {
+            self.strike_somewhere(Kind::LongStall).await;
+        }
+        self.await_healing().await;
+        self.rest().await;
+    }
+
     async fn hand_back(&mut self) {
         let survivor = self.chaos.lock().struck.last().and_then(|strike| strike.victim);
         self.await_service().await;
@@ -153,9 +161,13 @@ impl Explorer<'_> {
 
     async fn lags(&mut self) {
         self.await_service().await;
-        for server in self.shuffled(self.world.running_servers().into_keys().collect()).into_iter().take(3) {
+        let mut learners = self.world.running_servers();
+        learners.retain(|_, status| status.role != Role::Leading);
+        for server in self.shuffled(learners.into_keys().collect()).into_iter().cycle().take(4) {
             self.strike(Kind::Lag, server);
             self.await_healing().await;
+            // The server must catch up, or the next lag would stop all commits.
+            self.world.sleep(REST / 4).await;
         }
     }
 
@@ -181,7 +193,7 @@ impl Explorer<'_> {
         if self.is_over() || self.world.now() >= end {
             return false;
         }
-        let aim = Aim::new(kind, focus, self.world.now(), self.rng.fork());
+        let aim = self.chaos.lock().points.get_or_insert_default().aim(kind, focus, &mut self.rng);
         self.chaos.lock().aimed = Some((aim, kind.draw(&mut self.rng, self.round)));
         self.until(end, |chaos| !chaos.hits.is_empty()).await;
         self.chaos.lock().aimed = None;

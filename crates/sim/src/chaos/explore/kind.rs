@@ -11,10 +11,14 @@ use crate::chaos::strike::{Effect, Moment, Strike, up_to};
 pub(super) enum Kind {
     /// A short pause, in which the other processes change what the victim has just read.
     Stall,
+    /// A pause of over half the default session timeout.
+    LongStall,
     /// A pause that lasts until another process has taken over and done some work.
     Freeze,
-    /// A kill. Most victims restart while their old session is still alive.
+    /// A kill whose victim restarts immediately, while its old session is still alive.
     Kill,
+    /// A kill whose victim stays down for half the default session timeout.
+    LongKill,
     /// SIGTERM, or a kill if the victim does not handle that signal.
     Shutdown,
     /// An isolation that outlasts the usual timeouts of calls, but not the default session timeout.
@@ -28,7 +32,7 @@ pub(super) enum Kind {
 }
 
 /// What a process is doing at a point.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(in crate::chaos) enum Place {
     BeforeRead,
     AfterRead,
@@ -53,7 +57,8 @@ impl Kind {
             // A lost reply is a broken connection, which only those three explain.
             (_, Reply) => 0.0,
             (Self::Stall, BeforeRead | AfterRead | BeforeWrite | Wait)
-            | (Self::Kill, BeforeWrite | AfterWrite | Wait)
+            | (Self::LongStall, BeforeWrite)
+            | (Self::Kill | Self::LongKill, BeforeWrite | AfterWrite | Wait)
             | (Self::Freeze | Self::Shutdown | Self::Exile | Self::Outage, Wait) => 1.0,
             // A read has no effect, so a kill at the nearest wait or write leaves the same state.
             (Self::Kill, BeforeRead | AfterRead) | (Self::Timeout, AfterRead | AfterWrite | LikelyWait) => {
@@ -69,13 +74,17 @@ impl Kind {
     pub(super) fn draw(self, rng: &mut SeededRng, round: u32) -> Strike {
         let (effect, expires, millis) = match self {
             Self::Stall => (Effect::Pause, false, 300..1_500),
+            Self::LongStall => (Effect::Pause, false, 5_500..6_000),
+            Self::LongKill => (Effect::Crash, false, 5_000..5_500),
             Self::Freeze => (Effect::Pause, true, 1_100..2_200),
-            Self::Kill => (Effect::Crash, rng.chance(1, 5), 20..300),
+            Self::Kill => (Effect::Crash, false, 20..300),
             Self::Shutdown => (Effect::Shutdown, false, 20..300),
             Self::Timeout => (Effect::Isolation, false, 2_000..6_500),
             Self::Exile => (Effect::Isolation, true, 1_100..2_200),
             Self::Outage => (Effect::Outage, false, 0..1_000),
-            Self::Lag => (Effect::Lag, false, 400..1_200),
+            // On a host, the effect `Lag` cuts only one link, which may not be the one to the leader.
+            Self::Lag if rng.chance(2, 3) => (Effect::Isolation, false, 700..1_200),
+            Self::Lag => (Effect::Lag, false, 700..1_200),
         };
         let length = Duration::from_millis(millis.start)
             + up_to(rng, Duration::from_millis(millis.end - millis.start));

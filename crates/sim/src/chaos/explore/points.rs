@@ -1,7 +1,8 @@
 //! Gives each distinct call and wait of a program a similar chance of a fault.
 //!
 //! A random time seldom falls into a wait of two milliseconds, and a random call is seldom the one that is made only after a failover.
-//! So the chance that a fault strikes at a visit of a *point* is proportional to the mean time between the visits of that point.
+//! So each visit of a *point* counts for the mean time between the visits of that point. In one lap of the program, the visits of every
+//! point then have the same sum. A fault draws a distance within that lap, and strikes at the visit that completes the distance.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -13,14 +14,17 @@ use super::kind::{Kind, Place};
 use super::position::{LONG_WAIT, point_name};
 use crate::Actor;
 
-/// How many points are told apart. All further ones are counted as one.
+/// How many points are told apart. All further ones of one place are counted as one.
 const MAX_POINTS: usize = 1_024;
 
-/// A program that visits no point for this long is idle or blocked. The rest of that time makes no point rarer.
-const IDLE: Duration = Duration::from_secs(1);
+/// The active time within which a fault chooses. A longer gap between any two visits is cut to this, so slower loops also fit in.
+const LAP: Duration = Duration::from_secs(1);
 
-/// At startup, most points are still unknown. A program is assumed to have at least this many.
-const MIN_POINTS: usize = 12;
+/// The most laps that one visit counts for. Otherwise the first of several rare points would take all their faults.
+const MAX_LAPS: f64 = 3.0;
+
+/// The total weight of points that is assumed until the first lap has shown them.
+const INITIAL_WEIGHT: f64 = 6.0;
 
 /// A point is rare during its first few visits.
 const RARE: u32 = 3;
@@ -29,51 +33,70 @@ const RARE: u32 = 3;
 #[derive(Debug, Default)]
 pub(in crate::chaos) struct Points {
     /// By the hash of the point's name, because names can be long.
-    known: BTreeMap<u64, Point>,
-    others: Point,
+    known: BTreeMap<(Place, u64), Point>,
     last_visit: Time,
     /// The time in which the program has been visiting points.
     active: Duration,
 }
 
-#[derive(Clone, Copy, Debug, Default)]
-struct Point {
+/// A distinct wait, or one moment of a distinct call.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::chaos) struct Point {
+    place: Place,
     visits: u32,
+    /// The active time of the last visit.
+    seen: Duration,
     /// Whether it is a wait that was long the last time. Faults at random times already reach those.
     is_long: bool,
 }
 
-/// The arrival of a process at a point.
-#[derive(Clone, Copy, Debug)]
-pub(in crate::chaos) struct Visit {
-    at: Time,
-    place: Place,
-    point: Point,
-    /// The part of the active time that this visit stands for. The shares of each point have about the same sum.
-    share: Duration,
-}
-
 impl Points {
-    pub(in crate::chaos) fn visit(&mut self, at: Time, place: Place, text: &str) -> Visit {
-        self.active += at.since(self.last_visit).min(IDLE);
-        self.last_visit = at;
-        let time_per_point = self.active.max(IDLE) / self.known.len().max(MIN_POINTS) as u32;
+    pub(in crate::chaos) fn visit(&mut self, now: Time, place: Place, text: &str) -> Point {
+        let active = self.active + now.since(self.last_visit).min(LAP);
+        self.active = active;
+        self.last_visit = now;
         let point = self.point(place, text);
         point.visits = point.visits.saturating_add(1);
-        Visit { at, place, point: *point, share: time_per_point / point.visits }
+        point.seen = active;
+        *point
     }
 
     pub(super) fn end_wait(&mut self, text: &str, length: Duration) {
         self.point(Place::Wait, text).is_long = length >= LONG_WAIT;
     }
 
+    /// Draws how far the program runs before a fault strikes.
+    pub(super) fn aim(&self, kind: Kind, focus: Focus, rng: &mut SeededRng) -> Aim {
+        let range = match focus {
+            Focus::AllPoints => {
+                let recent = self.known.values().filter(|point| point.seen + 2 * LAP >= self.active);
+                let weight: f64 = recent.map(|point| point.weight(kind)).sum();
+                if self.active < LAP { weight.max(INITIAL_WEIGHT) } else { weight }
+            }
+            Focus::NewPoints => 1.5,
+            // Most recoveries are short, but the end of a long one must also be reached.
+            Focus::RarePoints | Focus::NextOf(_) if rng.chance(1, 5) => 12.0,
+            Focus::RarePoints | Focus::NextOf(_) => 4.0,
+        };
+        Aim { kind, focus, distance: range * rng.below(1_000) as f64 / 1_000.0, passed: 0.0, began: None }
+    }
+
     fn point(&mut self, place: Place, text: &str) -> &mut Point {
-        let key = XxHash3_64::oneshot_with_seed(place as u64, point_name(text).as_bytes());
-        if self.known.len() < MAX_POINTS {
-            self.known.entry(key).or_default()
-        } else {
-            self.known.get_mut(&key).unwrap_or(&mut self.others)
+        let mut key = (place, XxHash3_64::oneshot(point_name(text).as_bytes()));
+        if self.known.len() >= MAX_POINTS && !self.known.contains_key(&key) {
+            key = (place, 0);
         }
+        self.known.entry(key).or_insert(Point { place, visits: 0, seen: Duration::ZERO, is_long: false })
+    }
+}
+
+impl Point {
+    fn weight(self, kind: Kind) -> f64 {
+        kind.weight_at(self.place) * if self.is_long { 0.3 } else { 1.0 }
+    }
+
+    fn laps_per_visit(self) -> f64 {
+        (self.seen.max(LAP).div_duration_f64(LAP) / f64::from(self.visits)).min(MAX_LAPS)
     }
 }
 
@@ -82,6 +105,8 @@ impl Points {
 pub(super) enum Focus {
     AllPoints,
     RarePoints,
+    /// Mostly the points that no process has visited before.
+    NewPoints,
     /// The next few points of one process.
     NextOf(Actor),
 }
@@ -91,32 +116,33 @@ pub(super) enum Focus {
 pub(in crate::chaos) struct Aim {
     kind: Kind,
     focus: Focus,
-    since: Time,
-    /// The highest chance of any visit. A low one lets the fault reach the end of a long sequence of rare points.
-    ceiling: f64,
-    rng: SeededRng,
+    /// The weight of the visits that it still lets pass.
+    distance: f64,
+    /// The weight of the visits that it has let pass, and the active time of the first one.
+    passed: f64,
+    began: Option<Duration>,
 }
 
 impl Aim {
-    pub(super) fn new(kind: Kind, focus: Focus, since: Time, mut rng: SeededRng) -> Self {
-        let ceiling = if rng.chance(1, 5) { 0.15 } else { 0.4 };
-        Self { kind, focus, since, ceiling, rng }
-    }
-
-    /// Decides whether the fault strikes at this visit.
-    pub(in crate::chaos) fn strikes(&mut self, process: Actor, visit: Visit) -> bool {
-        let chance = match self.focus {
-            Focus::AllPoints => {
-                // At first, only rare points have a real chance. Within a second or two, the fault settles for any point.
-                let urgency = 1.0 + 6.0 * visit.at.since(self.since).as_secs_f64();
-                self.ceiling.min(visit.share.as_secs_f64() * urgency)
-            }
-            Focus::RarePoints if visit.point.visits <= RARE => self.ceiling,
-            Focus::NextOf(wanted) if wanted == process => self.ceiling,
-            Focus::RarePoints | Focus::NextOf(_) => return false,
+    /// Handles a visit, and returns whether the fault strikes there.
+    pub(in crate::chaos) fn strikes(&mut self, process: Actor, point: Point) -> bool {
+        let share = match self.focus {
+            Focus::AllPoints => point.laps_per_visit(),
+            Focus::NewPoints if point.visits == 1 => 1.0,
+            Focus::NewPoints if point.visits <= RARE => 0.2,
+            Focus::RarePoints if point.visits <= RARE => 1.0,
+            Focus::NextOf(wanted) if wanted == process => 1.0,
+            Focus::NewPoints | Focus::RarePoints | Focus::NextOf(_) => 0.0,
         };
-        let weight = self.kind.weight_at(visit.place) * if visit.point.is_long { 0.3 } else { 1.0 };
-        (self.rng.next_u64() as f64) < chance * weight * u64::MAX as f64
+        let has_seen_lap = point.seen >= *self.began.get_or_insert(point.seen) + LAP;
+        if matches!(self.focus, Focus::AllPoints) && has_seen_lap && self.passed > 0.0 {
+            // The distance was drawn for a longer lap, whose points of a startup or a recovery have not come again.
+            self.distance %= self.passed;
+        }
+        let weight = share * point.weight(self.kind);
+        self.passed += weight;
+        self.distance -= weight;
+        self.distance < 0.0
     }
 }
 
@@ -124,20 +150,32 @@ impl Aim {
 mod tests {
     use super::*;
 
-    #[test]
-    fn rare_point_is_struck_about_as_often_as_a_busy_one() {
+    /// Runs a loop of waits, given with their lengths in milliseconds. Asserts that no wait is struck twice as often as a different one.
+    fn assert_even(waits: &[(&str, u64)]) {
         let (mut points, mut rng) = (Points::default(), SeededRng::seed_from_u64(1));
-        let mut struck = BTreeMap::<&str, u32>::new();
-        let mut aim = Aim::new(Kind::Kill, Focus::AllPoints, Time::ZERO, rng.fork());
-        for tick in 0..200_000 {
-            let now = Time::from_millis(2 * tick);
-            let name = if tick % 100 == 0 { "rare" } else { "busy" };
-            if aim.strikes(Actor::Client(0), points.visit(now, Place::Wait, name)) {
-                *struck.entry(name).or_default() += 1;
-                aim = Aim::new(Kind::Kill, Focus::AllPoints, now, rng.fork());
+        let mut struck: BTreeMap<_, u32> = waits.iter().map(|(name, _)| (*name, 0)).collect();
+        let (mut now, mut aim) = (Time::ZERO, None);
+        for _ in 0..600 {
+            aim.get_or_insert_with(|| points.aim(Kind::Kill, Focus::AllPoints, &mut rng));
+            for (name, millis) in waits {
+                let point = points.visit(now, Place::Wait, name);
+                if aim.take_if(|aim| aim.strikes(Actor::Client(0), point)).is_some() {
+                    *struck.entry(name).or_default() += 1;
+                }
+                now += Duration::from_millis(*millis);
             }
         }
-        assert!(struck["rare"].abs_diff(struck["busy"]) < struck["busy"] / 3, "{struck:?}");
+        assert!(*struck.values().max().unwrap() < 2 * struck.values().min().unwrap(), "{struck:?}");
+    }
+
+    #[test]
+    fn rare_point_is_struck_about_as_often_as_a_busy_one() {
+        assert_even(&[[("busy", 5); 100].as_slice(), &[("rare", 1)]].concat());
+    }
+
+    #[test]
+    fn end_of_a_slow_loop_is_struck_about_as_often_as_its_start() {
+        assert_even(&[("a", 1), ("b", 1), ("c", 1), ("d", 1), ("e", 1), ("f", 1), ("sleep", 5_000)]);
     }
 
     #[test]
@@ -149,6 +187,6 @@ mod tests {
                 number.to_string().bytes().map(|digit| char::from(digit - b'0' + b'g')).collect();
             points.visit(Time::ZERO, Place::BeforeRead, &name);
         }
-        assert_eq!(points.known.len(), MAX_POINTS);
+        assert_eq!(points.known.len(), MAX_POINTS + 1);
     }
 }

@@ -5,7 +5,7 @@
 //! comes last in some. The seed's number selects the scenario, so that twenty consecutive seeds run them all without sharing any state.
 
 use super::kind::Kind::{self, Exile, Freeze, Kill, Outage, Shutdown, Stall, Timeout};
-use Step::{HandBack, Lags, One, Random, Several, SlowStart, Takeover};
+use Step::{HandBack, Lags, LateRestart, One, Random, Several, SlowStart, Takeover};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Step {
@@ -17,9 +17,11 @@ pub(super) enum Step {
     Takeover(Kind),
     /// Restarts two processes in turn, and stalls each repeatedly while it sets itself up.
     SlowStart,
+    /// Restarts a process shortly before its old session expires, and stalls it across that expiry.
+    LateRestart,
     /// Restarts all processes but the last victim. Its work returns to it, while it still remembers its previous term.
     HandBack,
-    /// Lets each server lag in turn.
+    /// Lets the followers and observers lag in turn.
     Lags,
     /// Some seconds of the faults of an ordinary chaos, which can overlap.
     Random,
@@ -28,11 +30,11 @@ pub(super) enum Step {
 /// Their number is prime, so that seeds such as 0, 10, 20 also get different ones.
 const SCENARIOS: [&[Step]; 17] = [
     &[One(Freeze), One(Freeze)],
-    &[Several(Kill), Takeover(Kill)],
-    &[Several(Shutdown), One(Outage)],
+    &[Several(Kill), Several(Kill), Takeover(Kill)],
+    &[LateRestart, Several(Shutdown), One(Outage)],
     &[Lags, Several(Stall), Several(Timeout)],
     &[One(Freeze), HandBack],
-    &[SlowStart, Several(Kill), Takeover(Kill)],
+    &[SlowStart, LateRestart],
     &[Several(Timeout), One(Freeze), One(Exile)],
     &[Several(Kill), Takeover(Freeze), One(Freeze)],
     &[Lags, Several(Stall), One(Outage)],
@@ -41,8 +43,8 @@ const SCENARIOS: [&[Step]; 17] = [
     &[Several(Kill), Takeover(Kill), Takeover(Kill)],
     &[One(Exile), HandBack, Several(Shutdown)],
     &[One(Freeze), One(Freeze), One(Outage)],
-    &[Lags, Several(Stall), Random, Several(Timeout)],
-    &[Several(Shutdown), Takeover(Kill), SlowStart],
+    &[LateRestart, Lags, Random, Several(Timeout)],
+    &[Several(Shutdown), Several(Kill), Takeover(Kill)],
     &[One(Freeze), One(Freeze), Several(Stall)],
 ];
 
