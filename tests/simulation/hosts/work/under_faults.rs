@@ -102,7 +102,7 @@ fn each_item_and_each_run_commits_its_result_once() {
             world.host(name, move |ip| shop.clone().run(service.clone(), format!("{ip}:7100")));
             handle
         });
-        world.chaos(seconds(15)).await;
+        world.explore(seconds(15)).await;
         until(&world, || !shop.0.lock().added.is_empty()).await;
         shop.0.lock().is_closed = true;
         world.sleep(seconds(5)).await;
