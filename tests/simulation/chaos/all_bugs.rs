@@ -1,22 +1,23 @@
-//! Each planted bug is found and shrunk, and its correct twin passes. With `--nocapture`, the tests print the reports.
+//! `explore` finds each planted bug, the report is shrunk, and the correct twin passes. With `--nocapture`, the tests print the reports.
 //!
 //! They take some minutes, so they run only on request: `cargo long-tests --test all_bugs`.
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "a test fails by panicking")]
 
-#[expect(dead_code, reason = "only hosts get signals, and `bugs.rs` runs the bug in a shutdown there")]
 mod apps;
 mod child;
 mod stage;
 
 use stage::{App, Home, assert_found, check};
 
+const SEEDS: u64 = 40;
+
 macro_rules! planted {
-    (within $seeds:literal seeds; $($work:ident: $check:ident,)+) => {$(
+    ($($work:ident: $check:ident,)+) => {$(
         mod $work {
             use super::*;
 
-            const SEEDS: u64 = $seeds;
             const APP: App = App {
+                faults: |world, duration| Box::pin(world.explore(duration)),
                 work: |stage, index, client| Box::pin(apps::$work(stage, index, client)),
                 check: |stage, client| Box::pin(apps::$check(stage, client)),
             };
@@ -50,7 +51,6 @@ macro_rules! planted {
 }
 
 planted! {
-    within 100 seeds;
     watch_after_read: cache_is_current,
     write_without_version: nothing,
     stale_read: nothing,
@@ -64,10 +64,17 @@ planted! {
     one_event_taken_for_one_change: all_changes_are_counted,
     takeover_that_works_only_once: nothing,
     listed_member_taken_to_exist: nothing,
+    lock_without_fencing: nothing,
 }
 
-// This bug needs a pause that begins during a write of 20 ms and outlasts the session. On hosts, about one seed in 200 has such a pause.
-planted! {
-    within 1000 seeds;
-    lock_without_fencing: nothing,
+/// Only hosts get signals.
+#[test]
+fn shutdown_that_drops_its_batch_is_found_and_its_twin_passes() {
+    let app = App {
+        faults: |world, duration| Box::pin(world.explore(duration)),
+        work: |stage, index, client| Box::pin(apps::shutdown_that_drops_its_batch(stage, index, client)),
+        check: |stage, client| Box::pin(apps::no_job_was_skipped(stage, client)),
+    };
+    assert_found(SEEDS, app, Home::Hosts);
+    check(3, app, Home::Hosts, false);
 }

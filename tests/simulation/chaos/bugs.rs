@@ -1,4 +1,4 @@
-//! Some planted bugs are found and shrunk, and their correct twins pass. `all_bugs.rs` has the full table.
+//! `chaos` finds some planted bugs, and their correct twins pass. `all_bugs.rs` has the full table, for `explore`.
 
 use super::apps;
 use super::stage::{App, Home, assert_found, check};
@@ -9,6 +9,7 @@ macro_rules! planted {
             use super::*;
 
             const APP: App = App {
+                faults: |world, duration| Box::pin(world.chaos(duration)),
                 work: |stage, index, client| Box::pin(apps::$work(stage, index, client)),
                 check: |stage, client| Box::pin(apps::$check(stage, client)),
             };

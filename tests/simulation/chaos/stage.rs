@@ -1,4 +1,4 @@
-//! Runs two instances of an application under chaos, and then its last check.
+//! Runs two instances of an application under faults, and then its last check.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -21,6 +21,7 @@ pub(super) type Outcome = Result<(), BoxError>;
 
 #[derive(Clone, Copy)]
 pub(super) struct App {
+    pub(super) faults: fn(&World, Duration) -> BoxFuture<'_, ()>,
     pub(super) work: fn(Stage, usize, Client) -> BoxFuture<'static, Outcome>,
     pub(super) check: fn(Stage, Client) -> BoxFuture<'static, Outcome>,
 }
@@ -135,14 +136,14 @@ pub(super) fn check(seeds: u64, app: App, home: Home, has_bug: bool) {
                 Home::Replicas => {}
             }
         }
-        world.chaos(CHAOS).await;
+        (app.faults)(&world, CHAOS).await;
         stage.outside().is_over = true;
         world.sleep(Duration::from_millis(500)).await;
         stage.once(app.check).await;
     });
 }
 
-/// Asserts that the chaos finds the bug of `app` within `seeds` seeds, and shrinks its faults. Prints the report.
+/// Asserts that the bug of `app` is found within `seeds` seeds, and that its faults are shrunk. Prints the report.
 pub(super) fn assert_found(seeds: u64, app: App, home: Home) {
     let Some(report) = report_of("bug", || check(seeds, app, home, true)) else { return };
     println!("{report}");
