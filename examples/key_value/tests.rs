@@ -79,10 +79,10 @@ async fn until_each_serves(world: &World, ledger: &Mutex<Ledger>) {
 }
 
 #[test]
-fn transactions_are_whole_and_never_lost_under_chaos() {
+fn transactions_are_whole_and_never_lost_under_faults() {
     check_with(0..3, &WorldConfig::without_servers(), async |world: World| {
         let (_, ledger) = start(&world);
-        world.chaos(10 * SECOND).await;
+        world.explore(10 * SECOND).await;
         until_each_serves(&world, &ledger).await;
         world.sometimes("the counter passed 10", ledger.lock().unwrap().acknowledged.len() > 10);
     });

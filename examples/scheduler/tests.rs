@@ -1,6 +1,6 @@
 //! Runs the example's `service.rs`, unchanged, in the simulator, with its HTTP on the world's network.
 //!
-//! A caller sends jobs to random replicas, under chaos. Each job that was accepted must run. `QUORATE_SEEDS=1000` runs more worlds.
+//! A caller sends jobs to random replicas, under faults. Each job that was accepted must run. `QUORATE_SEEDS=1000` runs more worlds.
 
 mod app;
 mod service;
@@ -70,7 +70,7 @@ async fn request(replica: u64, request: axum::http::request::Builder) -> Option<
 /// Sends a job every 250 ms, until the ledger is closed.
 async fn call(ledger: Shared<Ledger>, mut rng: SeededRng) -> Result<(), BoxError> {
     while !ledger.lock().unwrap().is_closed {
-        // The chaos restarts the caller too, so the ledger counts the jobs.
+        // `explore` restarts the caller too, so the ledger counts the jobs.
         ledger.lock().unwrap().sent += 1;
         let number = ledger.lock().unwrap().sent;
         let (ledger, name, replica) = (Arc::clone(&ledger), format!("job-{number}"), rng.below(3));
@@ -107,7 +107,7 @@ async fn lost_job(world: World, has_bug: bool) -> Option<String> {
     await_service(&world, 0).await;
     let (calls, seed) = (Arc::clone(&ledger), world.seed());
     world.host("caller", move |_| call(Arc::clone(&calls), SeededRng::seed_from_u64(seed)));
-    world.chaos(Duration::from_secs(10)).await;
+    world.explore(Duration::from_secs(10)).await;
     ledger.lock().unwrap().is_closed = true;
     await_service(&world, 1).await;
     let missing = || {
