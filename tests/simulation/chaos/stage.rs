@@ -1,6 +1,7 @@
 //! Runs two instances of an application under faults, and then its last check.
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -113,8 +114,12 @@ async fn replica(stage: Stage, app: App, index: usize, address: String) -> Outco
 }
 
 pub(super) fn check(seeds: u64, app: App, home: Home, has_bug: bool) {
+    check_range(0..seeds, app, home, has_bug);
+}
+
+fn check_range(seeds: Range<u64>, app: App, home: Home, has_bug: bool) {
     let config = if home == Home::Replicas { WorldConfig::without_servers() } else { WorldConfig::default() };
-    check_with(0..seeds, &config, async |world: World| {
+    check_with(seeds, &config, async |world: World| {
         let rng = Arc::new(Mutex::new(SeededRng::seed_from_u64(!world.seed())));
         let stage = Stage { has_bug, world: world.clone(), home, outside: Arc::default(), rng };
         for index in (0..3).filter(|_| home == Home::Replicas) {
@@ -143,11 +148,24 @@ pub(super) fn check(seeds: u64, app: App, home: Home, has_bug: bool) {
     });
 }
 
-/// Asserts that the bug of `app` is found within `seeds` seeds, and that its faults are shrunk. Prints the report.
+/// Asserts that one of the first `seeds` seeds finds the bug of `app` and shrinks to at most three faults. Prints the reports.
+///
+/// A seed that fails by a coincidence of timing does not shrink, so the search continues after such a seed.
 pub(super) fn assert_found(seeds: u64, app: App, home: Home) {
-    let Some(report) = report_of("bug", || check(seeds, app, home, true)) else { return };
-    println!("{report}");
-    let headline = report.lines().find(|line| line.starts_with("seed ")).unwrap();
-    assert!(headline.contains("apps.rs"), "{headline}");
-    assert!(report.matches("FAULT").count() <= 3);
+    let mut first = 0;
+    while first <= seeds {
+        let Some(report) = report_of(&first.to_string(), || check_range(first..seeds, app, home, true))
+        else {
+            // This is the child process, which looks for its variant.
+            first += 1;
+            continue;
+        };
+        println!("{report}");
+        let headline = report.lines().find(|line| line.starts_with("seed ")).unwrap();
+        assert!(headline.contains("apps.rs"), "{headline}");
+        if report.matches("FAULT").count() <= 3 {
+            return;
+        }
+        first = headline.split(' ').nth(1).unwrap().parse::<u64>().unwrap() + 1;
+    }
 }
