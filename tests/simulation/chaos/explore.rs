@@ -80,7 +80,7 @@ fn seed_replays_alone() {
 
 #[test]
 fn exploration_that_nobody_awaits_injects_nothing_more() {
-    check(0..2, async |world: World| {
+    check(0..7, async |world: World| {
         world.process().spawn_worker(read_new_paths);
         world.timeout(SECOND, world.explore(DURATION)).await;
         let before = faults(&world);

@@ -76,7 +76,7 @@ impl World {
     ///
     /// It returns once all clients are connected, and the sessions of killed processes have expired. That usually takes about two session
     /// timeouts longer than `duration`, and at most four of the longest session timeouts and 90 seconds. The added time does not count
-    /// towards [`time_limit`](crate::WorldConfig::time_limit). If you drop the future, no further aimed fault begins.
+    /// towards [`time_limit`](crate::WorldConfig::time_limit). If you drop the future, no further fault begins.
     ///
     /// The world fails as [`Misused`](Failure::Misused) in the same cases as with `chaos`.
     ///
@@ -163,8 +163,14 @@ impl World {
             self.inject_all(began, script, end).await;
         } else if method == Method::Chaos || !self.run_scenarios(duration, &caller).await {
             let longest = duration.min(self.inner().config.time_limit);
+            if method == Method::Explore {
+                chaos.lock().restriction = Some(Restriction { caller: caller.clone(), targets: None });
+            }
             self.inject_all(began, Strike::draw_all(self.seed(), round, longest), duration).await;
-            self.demand_hit();
+            chaos.lock().restriction = None;
+            if method == Method::Chaos || caller.strong_count() > 0 {
+                self.demand_hit();
+            }
             self.inject_aftershocks(began, duration.min(AFTERSHOCKS), &caller).await;
         }
         while !chaos.lock().victims.is_empty() {
@@ -215,7 +221,8 @@ impl World {
     fn restrict_faults(&self, caller: &Weak<()>) {
         let mut targets = self.workers_and_hosts();
         targets.extend(self.servers().iter().map(|server| Actor::Server(server.id())));
-        self.inner().chaos.lock().restriction = Some(Restriction { caller: caller.clone(), targets });
+        self.inner().chaos.lock().restriction =
+            Some(Restriction { caller: caller.clone(), targets: Some(targets) });
     }
 
     /// Returns the processes at work, except those that are running without a worker.

@@ -68,7 +68,8 @@ pub(super) struct Restriction {
     /// Lives while the test awaits the chaos.
     pub(super) caller: Weak<()>,
     /// The servers, the hosts, and the processes that have a worker.
-    pub(super) targets: BTreeSet<Actor>,
+    /// `None` allows every target.
+    pub(super) targets: Option<BTreeSet<Actor>>,
 }
 
 impl Chaos {
@@ -141,7 +142,10 @@ impl ChaosState {
     }
 
     pub(super) fn may_strike(&self, actor: Actor) -> bool {
-        let allows = |late: &Restriction| late.caller.strong_count() > 0 && late.targets.contains(&actor);
+        let allows = |late: &Restriction| {
+            late.caller.strong_count() > 0
+                && late.targets.as_ref().is_none_or(|targets| targets.contains(&actor))
+        };
         self.restriction.as_ref().is_none_or(allows)
             && !self.victims.contains(&actor)
             && !self.spared.as_ref().is_some_and(|spared| spared.contains(&actor))
