@@ -63,9 +63,10 @@ impl World {
     /// Call it in place of [`chaos`](Self::chaos), and run at least twenty consecutive seeds, because they take turns with the kinds of
     /// fault. Each seed is independent of the others, and replays alone.
     ///
-    /// Each distinct call to quorate and each wait between two calls has a similar chance of a fault, however short or rare it is. That
+    /// Each distinct call to quorate and each wait between two calls has a similar chance of a fault, however short it is. That
     /// covers workers, the `main` of hosts, jobs, shards and the tasks of a session. The waits of a task from `tokio::spawn` cannot be
-    /// observed, so faults strike at its calls and in the 40 ms after them.
+    /// observed, so faults strike at its calls and in the 40 ms after them. Beside a worker or a host, the tasks of
+    /// [`Process::spawn`](crate::Process::spawn) are treated as the test's own, and get faults only in the seeds of ordinary chaos.
     ///
     /// Processes are paused or cut off, briefly or until their sessions have expired. They are killed, get SIGTERM, and get back work
     /// that they had lost. An outage of all servers ends the leases while the sessions survive. The faults of `chaos` are mixed in, and
