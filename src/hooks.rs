@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
@@ -152,6 +153,11 @@ pub fn set_feature_levels(config: &mut PeerConfig, supported: VersionRange, intr
 /// Makes a server audit each call of its machines, and run their tasks on its own thread.
 pub fn simulate_machines(config: &mut PeerConfig) {
     config.machines.is_simulated = true;
+}
+
+/// Sets how long a simulated server takes to hash its machines, and to encode them for a snapshot.
+pub fn time_machine_tasks(config: &mut PeerConfig, hashing: Duration, encoding: Duration) {
+    config.machines.simulated_task_times = Some((hashing, encoding));
 }
 
 /// Sets the identity of a server's program, as a `Node` does. Without one, the leader asks the others about each command.

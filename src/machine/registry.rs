@@ -29,6 +29,8 @@ pub struct Machines {
     stopwatch: Option<Stopwatch>,
     /// Whether each call is [audited](super::audit), and tasks must not run on other threads.
     pub(crate) is_simulated: bool,
+    /// How long a simulated task takes to hash the machines, and to encode them, if the simulator has chosen that.
+    pub(crate) simulated_task_times: Option<(Duration, Duration)>,
 }
 
 #[derive(Clone)]

@@ -9,10 +9,10 @@ use futures::channel::oneshot;
 use parking_lot::Mutex;
 
 use super::{Completion, Driver};
-use crate::machine::{MachineStatus, MachineTask, MachineTaskDone, QueryTime};
+use crate::machine::{MachineStatus, MachineTask, MachineTaskDone, Machines, QueryTime};
 use crate::types::{Now, Time};
 
-/// How long a task takes in a simulator.
+/// How long a task takes in a simulator, by default.
 const SIMULATED_TASK: Duration = Duration::from_millis(30);
 
 /// The shortest time between two checks of the machines.
@@ -33,8 +33,10 @@ impl Driver {
             && !self.shutdown.has_begun()
         {
             any = true;
-            let is_simulated = self.shared.config.peer.machines.is_simulated || self.clock.is_virtual();
-            let pause = is_simulated.then(|| self.clock.sleep_until(now.time + SIMULATED_TASK));
+            let machines = &self.shared.config.peer.machines;
+            let is_simulated = machines.is_simulated || self.clock.is_virtual();
+            let pause =
+                is_simulated.then(|| self.clock.sleep_until(now.time + simulated_time(machines, &task)));
             self.calls.start_without_timeout(async move {
                 let done = match pause {
                     Some(pause) => {
@@ -98,6 +100,14 @@ impl Driver {
                 );
             }
         }
+    }
+}
+
+fn simulated_time(machines: &Machines, task: &MachineTask) -> Duration {
+    match machines.simulated_task_times.zip(task.encoding()) {
+        Some(((_, encoding), how)) if how.for_snapshot => encoding,
+        Some(((hashing, _), _)) => hashing,
+        None => SIMULATED_TASK,
     }
 }
 
