@@ -258,7 +258,7 @@ impl Peer {
             ZabEvent::LearnerSync { learner, mode } => {
                 self.attempts.record_progress();
                 if let Some(leader) = &mut self.leader {
-                    leader.forget_learner(&self.core, learner);
+                    leader.forget_learner(&self.core, learner, mode);
                 }
                 self.core.event(PeerEvent::LearnerSync { learner, mode });
             }

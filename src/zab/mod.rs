@@ -646,6 +646,11 @@ impl Zab {
         }
     }
 
+    /// Returns whether [replies](Self::reply) reach a learner. Unlike being synced, that continues while the next epoch starts.
+    pub(crate) fn gets_replies(&self, learner: ServerId) -> bool {
+        matches!(&self.role, RoleState::Leader(leader) if leader.gets_replies(learner))
+    }
+
     /// Sends a reply to the learner `to` ahead of all other messages. It may be lost, duplicated, or overtake other
     /// replies. Leader only.
     pub fn reply_urgent(&mut self, to: ServerId, payload: Bytes) {

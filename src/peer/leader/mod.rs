@@ -28,7 +28,7 @@ use crate::types::{
     Conditions, EntryKind, ErrorCode, Now, NumberedRequest, Origin, ServerId, SessionId, Time, Transaction,
     Txn, Write, Zxid, pop_front_if,
 };
-use crate::zab::Confirmation;
+use crate::zab::{Confirmation, SyncMode};
 
 use super::core::Core;
 use super::leader_messages::{DeferredReply, HeartbeatAck, LeaderReply, LeaderRequest};
@@ -146,10 +146,10 @@ impl Leader {
     }
 
     /// Forgets what a learner has reported, because it is synchronised again. It repeats what still holds.
-    pub(super) fn forget_learner(&mut self, core: &Core, learner: ServerId) {
+    pub(super) fn forget_learner(&mut self, core: &Core, learner: ServerId, mode: SyncMode) {
         self.record_disk_full(learner, false);
         self.programs.forget(core, learner);
-        self.forget_comparison(learner);
+        self.forget_comparison(core, learner, mode);
     }
 
     /// Does the work that is due twice per tick.

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use futures::executor::block_on;
 
 use super::record::Record;
+use crate::machine::MachineTask;
 use crate::peer::{
     Answer, ClientRequest, CloseReason, Connected, Ensemble, Halt, Input, Message, Output, Peer, PeerConfig,
     PeerEvent, ReadLevel, Request, Role, SessionRequest, StateRestore, Status,
@@ -71,6 +72,8 @@ pub(super) struct Cluster {
     pub(super) keeps_purged: bool,
     /// Servers that do not run the tasks of their machines for now.
     pub(super) stalled_tasks: Vec<ServerId>,
+    /// How long these servers take to hash or encode their machines. All others take no time.
+    pub(super) task_times: BTreeMap<ServerId, Duration>,
     pub(super) halted: Option<Halt>,
 }
 
@@ -78,6 +81,7 @@ enum ScheduledEvent {
     Arrival { from: ServerId, to: ServerId, message: Box<Message> },
     Persisted { server: ServerId, incarnation: u64, id: PersistId },
     Input { server: ServerId, incarnation: u64, input: Box<Input> },
+    Task { server: ServerId, incarnation: u64, task: Box<MachineTask> },
 }
 
 /// Everything that a client has received.
@@ -134,6 +138,7 @@ impl Cluster {
             may_all_halt: false,
             keeps_purged: false,
             stalled_tasks: Vec::new(),
+            task_times: BTreeMap::new(),
             halted: None,
         }
     }
@@ -439,6 +444,11 @@ impl Cluster {
                     self.input(server, *input);
                 }
             }
+            ScheduledEvent::Task { server, incarnation, task } => {
+                if self.incarnations[&server] == incarnation {
+                    self.run_task(server, *task);
+                }
+            }
         }
     }
 
@@ -528,11 +538,25 @@ impl Cluster {
                 Output::Halt(why) => panic!("{server:?} halted: {why}"),
             }
         }
-        let now = self.clock();
-        if let Some(peer) = self.peers.get_mut(&server)
+        while let Some(peer) = self.peers.get_mut(&server)
             && !self.stalled_tasks.contains(&server)
             && let Some(task) = peer.poll_machine_task()
         {
+            match self.task_times.get(&server).filter(|_| task.encoding().is_some()) {
+                Some(time) => {
+                    self.schedule_after(
+                        *time,
+                        ScheduledEvent::Task { server, incarnation, task: Box::new(task) },
+                    );
+                }
+                None => self.run_task(server, task),
+            }
+        }
+    }
+
+    fn run_task(&mut self, server: ServerId, task: MachineTask) {
+        let now = self.clock();
+        if let Some(peer) = self.peers.get_mut(&server) {
             peer.handle_machine_task(now, task.run());
             self.drain(server);
         }

@@ -29,6 +29,7 @@ mod scenarios;
 mod second_copies;
 mod session_end;
 mod sessions;
+mod slow_comparisons;
 mod snapshots;
 mod start_check;
 mod start_costs;

@@ -73,6 +73,10 @@ impl Leader {
         self.requests.is_held = hold;
     }
 
+    pub(in crate::zab) fn gets_replies(&self, server: ServerId) -> bool {
+        self.learners.get(&server).is_some_and(|learner| learner.sync.serves())
+    }
+
     pub(in crate::zab) fn reply(&mut self, core: &Core, to: ServerId, payload: Bytes) {
         if let Some(learner) = self.learners.get_mut(&to).filter(|learner| learner.sync.serves()) {
             learner.forwarding.push_reply(core.history.committed(), payload);

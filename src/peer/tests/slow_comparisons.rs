@@ -1,0 +1,71 @@
+//! Comparisons whose hashing takes long enough for other things to happen. The servers 4 and 5 begin as observers.
+
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use super::cluster::{Cluster, sid};
+use super::machines::{command, snapshots, use_machines};
+use super::members::{list, voters};
+use super::releases::{Before, Program, add, machine, problems};
+use crate::machine::{Context, Machine, MachineError, Machines};
+use crate::peer::{Ensemble, EnsembleProblem, Halt, MemberChange, PeerConfig, PeerEvent, Request};
+
+machine!(Good {}, 1, |it, _, _| it.sum += 1, Before => ());
+machine!(Careless {}, 1, |it, _, _| it.sum += 2, Before => ());
+
+const fn seconds(count: u64) -> Duration {
+    Duration::from_secs(count)
+}
+
+fn with<M: Machine>(config: &mut PeerConfig) {
+    use_machines(config, Machines::new().with::<M>("sum"));
+    config.limits.snapshot_every = 1_000;
+}
+
+fn members(voters: [u64; 3]) -> Ensemble {
+    Ensemble::majority(voters.map(sid)).with_observers((1..=5).filter(|it| !voters.contains(it)).map(sid))
+}
+
+/// Returns five servers that have executed some commands, and from now on take this many seconds for each task. Server 3 leads.
+fn fleet(program: Program, task_times: [u64; 5]) -> Cluster {
+    let mut cluster = Cluster::of(members([1, 2, 3])).tuned(program).run();
+    cluster.run_until("the machine is in effect", |c| c.peer(sid(2)).machines()[0].version.is_some());
+    add(&mut cluster, 3);
+    cluster.run_for(seconds(1));
+    cluster.events.clear();
+    cluster.task_times.extend((1..).map(sid).zip(task_times.map(seconds)));
+    cluster
+}
+
+/// Restarts a server, and runs until its comparison has begun.
+fn begin_start(cluster: &mut Cluster, server: u64, program: Program) {
+    cluster.stop(sid(server));
+    cluster.releases.insert(sid(server), program);
+    cluster.start(sid(server));
+    cluster.run_until("it is compared", |c| c.peer(sid(server)).replica.has_full_comparison());
+}
+
+fn request_voters(cluster: &mut Cluster, voters: [u64; 3]) {
+    let admin = cluster.connect_admin(sid(3));
+    cluster.send(admin, Request::ChangeMembers(MemberChange::replace_all(members(voters))));
+}
+
+fn has_served(cluster: &Cluster, server: u64) -> bool {
+    cluster.events.iter().any(|(at, event)| *at == sid(server) && matches!(event, PeerEvent::Serving { .. }))
+}
+
+fn has_diverged(cluster: &Cluster) -> bool {
+    matches!(cluster.halted, Some(Halt::Machine(MachineError::Diverged { .. })))
+}
+
+#[test]
+fn diverged_server_never_serves_although_the_voters_change_during_its_comparison() {
+    let mut cluster = fleet(with::<Good>, [5, 5, 5, 5, 2]);
+    cluster.may_halt = Some(sid(5));
+    begin_start(&mut cluster, 5, with::<Careless>);
+    request_voters(&mut cluster, [2, 3, 4]);
+    cluster.run_for(seconds(6));
+    assert_eq!(voters(&cluster, 3), list(&[2, 3, 4]));
+    assert!(has_diverged(&cluster) && !has_served(&cluster, 5));
+}
