@@ -49,6 +49,7 @@ impl Peer {
     pub(super) fn request_start_check(&mut self) {
         if self.replica.start_check.as_ref().is_some_and(|check| !check.has_disagreed())
             && !self.replica.has_full_comparison()
+            && self.replica.can_answer_full(&self.core)
             && self.level_of_leader() >= FIELDS_LEVEL
         {
             // If the link is lost, the next leader is asked.

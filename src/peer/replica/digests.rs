@@ -155,9 +155,14 @@ impl Replica {
     /// Returns the digest of the current state if the leader asked for it, or starts the task for a full one.
     pub(in crate::peer) fn reach_checkpoint(&mut self, core: &mut Core) -> Option<LeaderRequest> {
         let zxid = core.state.applied;
-        let is_due =
-            |open: &&mut PendingComparison| open.zxid == zxid && matches!(open.own, OwnSummary::Awaited);
-        while let Some(checkpoint) = self.checkpoints.open.iter_mut().find(is_due) {
+        let is_due = |open: &PendingComparison| open.zxid == zxid && matches!(open.own, OwnSummary::Awaited);
+        while let Some(at) = self.checkpoints.open.iter().position(is_due) {
+            let can_answer_full = self.can_answer_full(core);
+            let checkpoint = self.checkpoints.open.get_mut(at)?;
+            if checkpoint.is_full && !can_answer_full {
+                self.checkpoints.open.remove(at);
+                continue;
+            }
             let summary = Summary::new(&core.state);
             if checkpoint.is_full {
                 checkpoint.own = OwnSummary::Hashing(summary);

@@ -1,6 +1,7 @@
 //! The tasks in which the host clones the machines, and then hashes or encodes the clones.
 
 use crate::machine::{Copies, Encoding, MachineTask, SecondCopies};
+use crate::types::Zxid;
 
 use super::ReplicatedState;
 
@@ -12,8 +13,8 @@ const MAX_TASKS: usize = 2;
 pub(super) struct MachineTasks {
     /// The tasks that the host has not taken yet.
     waiting: Vec<MachineTask>,
-    /// How many tasks have begun and not ended.
-    running: usize,
+    /// The zxids of the tasks that have begun and not ended.
+    running: Vec<Zxid>,
     /// How many tasks are cloning the machines, for a snapshot or for second copies.
     cloning: usize,
     second_copies: SecondCopies,
@@ -27,7 +28,7 @@ impl MachineTasks {
             self.waiting.push(task);
             self.cloning += 1;
         }
-        self.running += 1;
+        self.running.push(state.applied);
     }
 
     /// Returns the next task for the host.
@@ -59,16 +60,23 @@ impl MachineTasks {
     }
 
     /// Ends a task that has hashed or encoded the machines.
-    pub(super) fn end(&mut self) {
-        self.running = self.running.saturating_sub(1);
+    pub(super) fn end(&mut self, zxid: Zxid) {
+        if let Some(at) = self.running.iter().position(|running| *running == zxid) {
+            self.running.remove(at);
+        }
     }
 
     pub(super) fn is_idle(&self) -> bool {
-        self.running == 0
+        self.running.is_empty()
     }
 
     pub(super) fn has_room(&self) -> bool {
-        self.running < MAX_TASKS
+        self.running.len() < MAX_TASKS
+    }
+
+    /// Returns whether a task for this zxid can begin, or is running already.
+    pub(super) fn can_hash_at(&self, zxid: Zxid) -> bool {
+        self.has_room() || self.running.contains(&zxid)
     }
 
     /// Returns whether a task is cloning the machines, or is about to.

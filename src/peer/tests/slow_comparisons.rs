@@ -69,3 +69,17 @@ fn diverged_server_never_serves_although_the_voters_change_during_its_comparison
     assert_eq!(voters(&cluster, 3), list(&[2, 3, 4]));
     assert!(has_diverged(&cluster) && !has_served(&cluster, 5));
 }
+
+#[test]
+fn starting_server_asks_again_after_it_had_no_room_for_a_third_task() {
+    let mut cluster = fleet(with::<Good>, [2, 2, 2, 2, 15]);
+    begin_start(&mut cluster, 5, with::<Good>);
+    for _ in 0..2 {
+        add(&mut cluster, 1);
+        cluster.reset_link(sid(5));
+        cluster.run_for(seconds(4));
+    }
+    assert!(!has_served(&cluster, 5));
+    cluster.run_for(seconds(25));
+    assert!(has_served(&cluster, 5));
+}
