@@ -171,6 +171,18 @@ pub enum EnsembleProblem {
         /// The names of the machines.
         names: Vec<String>,
     },
+    /// Comparisons of the machines keep timing out, so no server saves a snapshot. Only the leader reports this.
+    #[error(
+        "comparisons of the state machines keep timing out, because the result of {} was still missing a minute after the leader had \
+         hashed its own state. The servers keep running but take no snapshots, so their logs are growing. Give the slow servers as \
+         much CPU and memory as the leader, or make the state smaller",
+        Servers(.servers)
+    )]
+    #[non_exhaustive]
+    ComparisonsTimeOut {
+        /// The servers that did not respond in time to the last comparison.
+        servers: Vec<ServerId>,
+    },
     /// This server's disk is full, and its log lives on the reserve.
     #[error(
         "the disk is full: free up space in {location}, or delete znodes. Writes that create or change znodes are rejected unless a \

@@ -403,7 +403,7 @@ impl Peer {
         let mut problems = self.core.protocol.problems(now.time);
         problems.extend(self.core.protocol.clock_problem(now));
         if let Some(leader) = &self.leader {
-            problems.extend(leader.disagreement().map(|zxid| EnsembleProblem::StatesDiffer { zxid }));
+            problems.extend(leader.comparison_problems());
             problems.extend(leader.failed_versions(now.time));
         }
         problems.extend(self.replica.problems(&self.core, now.time));

@@ -83,3 +83,52 @@ fn starting_server_asks_again_after_it_had_no_room_for_a_third_task() {
     cluster.run_for(seconds(25));
     assert!(has_served(&cluster, 5));
 }
+
+/// Makes a snapshot due on all servers.
+fn fill_logs(cluster: &mut Cluster) {
+    let client = cluster.connect(sid(3));
+    for _ in 0..10 {
+        cluster.ask(client, command(&Before::Add)).unwrap();
+    }
+}
+
+#[test]
+fn state_that_takes_minutes_to_encode_is_saved() {
+    let mut cluster = fleet(super::machines::with::<Good>, [130, 140, 100, 150, 170]);
+    fill_logs(&mut cluster);
+    cluster.run_for(seconds(180));
+    assert_eq!((snapshots(&cluster), problems(&cluster)), (5, vec![]));
+}
+
+#[test]
+fn leader_reports_comparisons_that_keep_timing_out_until_one_succeeds() {
+    let mut cluster = fleet(super::machines::with::<Good>, [500, 500, 1, 1, 1]);
+    fill_logs(&mut cluster);
+    cluster.run_for(seconds(65));
+    assert_eq!(problems(&cluster), []);
+    cluster.run_for(seconds(60));
+    assert_eq!(problems(&cluster), [EnsembleProblem::ComparisonsTimeOut { servers: vec![sid(1), sid(2)] }]);
+    assert_eq!(snapshots(&cluster), 0);
+
+    cluster.task_times.insert(sid(1), seconds(1));
+    begin_start(&mut cluster, 1, super::machines::with::<Good>);
+    cluster.run_for(seconds(65));
+    assert_eq!(problems(&cluster), []);
+    assert!(snapshots(&cluster) > 0);
+}
+
+#[test]
+fn follower_that_never_answers_delays_no_snapshot_and_no_start() {
+    let mut cluster = fleet(super::machines::with::<Good>, [1_000_000, 1, 1, 1, 1]);
+    for _ in 0..3 {
+        cluster.events.clear();
+        fill_logs(&mut cluster);
+        cluster.run_for(seconds(2));
+        assert!(snapshots(&cluster) >= 4);
+    }
+    cluster.run_for(seconds(2));
+    cluster.events.clear();
+    begin_start(&mut cluster, 4, super::machines::with::<Good>);
+    cluster.run_for(seconds(2));
+    assert!(has_served(&cluster, 4));
+}
