@@ -1,7 +1,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::machine::encoding::FieldHashes;
-use crate::machine::{EncodedStates, MachineDigest};
+use crate::machine::{EncodedStates, MachineDigest, NODES};
 
 use super::{Digest, ReplicatedState};
 
@@ -12,7 +12,7 @@ use super::{Digest, ReplicatedState};
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(in crate::peer) struct Summary {
     pub(in crate::peer) digest: Digest,
-    /// `None` without machines, and from a server below feature level 5.
+    /// `None` if there has never been a machine, and from a server below feature level 5.
     parts: Option<Parts>,
 }
 
@@ -41,7 +41,9 @@ impl Summary {
     /// Returns the summary without the states of the machines.
     pub(super) fn new(state: &ReplicatedState) -> Self {
         let parts = || Parts { rest: state.digest_without_replies(), machines: state.machines.digests() };
-        Self { digest: Digest::new(state), parts: (!state.machines.is_empty()).then(parts) }
+        // The sessions keep the replies of a machine that was removed.
+        let has_had_machines = !state.machines.is_empty() || state.tree.lookup(NODES).is_some();
+        Self { digest: Digest::new(state), parts: has_had_machines.then(parts) }
     }
 
     /// Returns the full summary.

@@ -9,8 +9,8 @@ use super::cluster::{Cluster, create, sid, write};
 use super::machines::{NODE, ask, command, running, snapshots, use_machines, with};
 use crate::machine::tests::Sum;
 use crate::machine::{Context, Machine, MachineError, MachineStatus, Machines};
-use crate::peer::{EnsembleProblem, Halt, PeerConfig};
-use crate::types::{ClientId, CreateMode, Epoch, ErrorCode, VersionRange, Zxid};
+use crate::peer::{EnsembleProblem, Halt, PeerConfig, Request};
+use crate::types::{ClientId, CreateMode, Epoch, ErrorCode, NumberedRequest, RequestId, VersionRange, Zxid};
 
 pub(super) type Program = fn(&mut PeerConfig);
 
@@ -460,4 +460,28 @@ fn one_range_skips_all_commands_that_panic() {
     cluster.await_serving();
     let client = cluster.connect(sid(1));
     assert_eq!(ask::<Vec<u64>>(&mut cluster, client, &1_u64), [1]);
+}
+
+#[test]
+fn removing_the_last_machine_after_a_changed_reply_stops_no_server() {
+    let removing: Program =
+        |config| config.set_machines(Machines::new().with::<Corrected>("sum").removing("sum"));
+    let mut cluster = running([without_snapshots::<Misspelt>; 3]);
+    let client = cluster.connect(sid(2));
+    let session = cluster.session(client);
+    let Request::ConditionalWrite(mut numbered) = command(&Before::Add) else { unreachable!() };
+    numbered.number = Some(NumberedRequest { id: RequestId::new(1), acknowledged_below: RequestId::new(1) });
+    cluster.ask(client, Request::ConditionalWrite(numbered)).unwrap();
+    // Only server 1 saves the old reply in a snapshot. The others compute the new one from their logs.
+    restart(&mut cluster, 1, without_snapshots::<Misspelt>);
+    for server in 1..=3 {
+        cluster.await_serving();
+        cluster.begin_connect(sid(1), Some(session));
+        cluster.run_for(Duration::from_millis(500));
+        restart(&mut cluster, server, removing);
+    }
+    cluster.await_serving();
+    cluster.run_for(Duration::from_secs(2));
+    assert!(cluster.peer(sid(1)).core.state.machines.is_empty());
+    assert!(cluster.peer(sid(1)).core.state.sessions.get(session.0).is_some());
 }
