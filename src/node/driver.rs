@@ -84,6 +84,8 @@ pub(super) enum Command {
     #[cfg(feature = "tokio-no-provider")]
     GiveWay,
     #[cfg(feature = "tokio-no-provider")]
+    HurryMemberChange,
+    #[cfg(feature = "tokio-no-provider")]
     OfferMembers(crate::types::Zxid, crate::peer::Ensemble),
     #[cfg(feature = "tokio-no-provider")]
     Reroute(ServerId, String),
@@ -314,6 +316,8 @@ impl Driver {
                 }
                 #[cfg(feature = "tokio-no-provider")]
                 Poll::Ready(Some(Command::GiveWay)) => self.peer.give_way(now),
+                #[cfg(feature = "tokio-no-provider")]
+                Poll::Ready(Some(Command::HurryMemberChange)) => self.peer.hurry_member_change(),
                 #[cfg(feature = "tokio-no-provider")]
                 Poll::Ready(Some(Command::OfferMembers(version, members))) => {
                     self.peer.handle_members(version, members)

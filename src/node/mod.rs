@@ -392,6 +392,12 @@ impl Node {
         let _stopped = self.command(Command::GiveWay);
     }
 
+    /// Lets the membership change in progress promote servers whose machines have not been compared yet.
+    #[cfg(feature = "tokio-no-provider")]
+    pub(crate) fn hurry_member_change(&self) {
+        let _stopped = self.command(Command::HurryMemberChange);
+    }
+
     /// Tells the server of a list of members. It uses the list to find a leader, if it has none and only an older list.
     #[cfg(feature = "tokio-no-provider")]
     pub(crate) fn offer_members(&self, version: crate::types::Zxid, members: Ensemble) {

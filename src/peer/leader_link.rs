@@ -299,9 +299,10 @@ impl Peer {
                 core.leader_level = level.min(core.config.levels.highest);
                 let summary = self.answers.summary.take();
                 self.continue_start_check();
+                // The statement of its program allows a promotion, so the leader must know by then that this server has started.
+                self.request_start_check();
                 self.state_program();
                 summary.into_iter().for_each(|summary| self.send_digest(summary));
-                self.request_start_check();
             }
             LeaderReply::Programs(identities) => self.record_programs(identities),
             LeaderReply::TryVersion { zxid, name, version } => {

@@ -464,6 +464,14 @@ impl Peer {
         self.handle_timeout(now);
     }
 
+    /// Lets a membership change proceed without waiting for comparisons, if this server leads.
+    #[allow(dead_code, reason = "replicas are an optional feature")]
+    pub(crate) fn hurry_member_change(&mut self) {
+        if let Some(leader) = &mut self.leader {
+            leader.trust_starters();
+        }
+    }
+
     /// Restores a record that [`acknowledged`](Self::acknowledged) has returned. Call it before the first input. A record
     /// that is invalid or belongs to another ensemble is ignored.
     pub fn restore_acknowledged(&mut self, record: &[u8]) {

@@ -16,7 +16,7 @@ use super::levels::{FIELDS_LEVEL, PROGRAMS_LEVEL};
 use super::{Peer, PeerEvent};
 
 /// How long a server waits for the result under one leader.
-const MAX_WAIT: Duration = Duration::from_secs(60);
+pub(super) const MAX_WAIT: Duration = Duration::from_secs(60);
 
 impl Peer {
     /// Ends the wait if the comparison is over, or there will be none.
@@ -47,10 +47,9 @@ impl Peer {
 
     /// Asks for the comparison, unless it is running or has ended.
     pub(super) fn request_start_check(&mut self) {
-        if self.replica.start_check.as_ref().is_some_and(|check| !check.has_disagreed())
-            && !self.replica.has_full_comparison()
-            && self.replica.can_answer_full(&self.core)
-            && self.level_of_leader() >= FIELDS_LEVEL
+        let is_idle = !self.replica.has_full_comparison() && self.replica.can_answer_full(&self.core);
+        if self.level_of_leader() >= FIELDS_LEVEL
+            && self.replica.start_check.as_mut().is_some_and(|check| check.poll_request(is_idle))
         {
             // If the link is lost, the next leader is asked.
             let _lost_with_the_link = self.send_to_leader(LeaderRequest::VerifyState);

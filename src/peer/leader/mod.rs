@@ -199,7 +199,7 @@ impl Leader {
                 self.programs.record_answers(from, answers);
             }
             LeaderRequest::CompareMachines => self.comparison.request_full(core.now.time),
-            LeaderRequest::VerifyState => self.comparison.request_at_once(from),
+            LeaderRequest::VerifyState => self.comparison.handle_start(core.now.time, from),
             LeaderRequest::DiskFull(full) => self.record_disk_full(from, full),
             LeaderRequest::Touch(sessions) => self.touch_sessions(core.now.time, &sessions),
             LeaderRequest::Heartbeats { mut sessions, round } => {

@@ -3,7 +3,8 @@
 //! 1. The leader creates the node `/zookeeper/config/next` with the new members. From then on, all servers know the
 //!    addresses of the new members, which can join and receive the data.
 //! 2. Once the new voters are synced, ZAB switches its quorum to them; see `zab/leader/voters`. A change of observers
-//!    or addresses skips this step, and normally step 1 too.
+//!    or addresses skips this step, and normally step 1 too. The step also waits while servers whose machines have not been
+//!    compared yet would form the new quorum.
 //! 3. One transaction writes the new members to `/zookeeper/config` and deletes `next`.
 //!
 //! If step 2 is not possible, the leader deletes `next`, and everything is as before.
@@ -216,11 +217,16 @@ impl MemberChanges {
         }
         let is_ready = |server| core.is_synced(server) && leader.has_machines(core, server);
         let joining = || voters.iter().map(|voter| voter.server).filter(|voter| !is_ready(*voter));
-        let has_quorum = Quorum::from(&voters).is_reached(is_ready);
-        if has_quorum
+        let quorum = Quorum::from(&voters);
+        if quorum.is_reached(is_ready)
             && (joining().all(|server| core.protocol.zab().quorum().is_voter(server))
                 || self.is_configured_by_quorums(core, &next))
         {
+            // If those servers have diverged, they would outvote the healthy ones, which would then halt.
+            if leader.starters_form(core.now.time, &quorum) {
+                self.phase = Phase::Joining { waiting_since: None };
+                return false;
+            }
             self.phase = Phase::Switching;
             core.protocol.change_voters(core.now.time, voters);
             return true;

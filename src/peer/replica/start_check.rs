@@ -22,8 +22,10 @@ pub(in crate::peer) struct StartCheck {
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 enum Phase {
-    /// The server asks for a full comparison, or takes part in one.
+    /// The server has not told its present leader that it has started.
     #[default]
+    Joining,
+    /// The server asks for a full comparison, or takes part in one.
     Asking,
     /// One has ended without a result under the present leader.
     Undecided,
@@ -35,6 +37,19 @@ impl StartCheck {
     /// Returns whether a full comparison has ended in which no quorum agreed.
     pub(in crate::peer) const fn has_disagreed(&self) -> bool {
         matches!(self.phase, Phase::Undecided)
+    }
+
+    /// Returns whether to ask the leader for a comparison now. The first request also tells it that this server has started, so only
+    /// the later ones depend on `is_idle`: whether the server is in no full comparison, and could answer one.
+    pub(in crate::peer) fn poll_request(&mut self, is_idle: bool) -> bool {
+        match self.phase {
+            Phase::Joining => {
+                self.phase = Phase::Asking;
+                true
+            }
+            Phase::Asking => is_idle,
+            Phase::Undecided | Phase::Over => false,
+        }
     }
 
     /// Returns whether no comparison has had a result, and the present leader has had less than `limit` for it.
@@ -82,15 +97,15 @@ impl StartCheck {
 
     /// Handles a full comparison in which no quorum has agreed.
     pub(super) fn handle_disagreement(&mut self) {
-        if self.phase == Phase::Asking {
+        if self.phase != Phase::Over {
             self.phase = Phase::Undecided;
         }
     }
 
     pub(super) fn handle_leader_lost(&mut self) {
         self.since = None;
-        if self.phase == Phase::Undecided {
-            self.phase = Phase::Asking;
+        if self.phase != Phase::Over {
+            self.phase = Phase::Joining;
         }
     }
 }

@@ -110,6 +110,11 @@ impl Summary {
         !matches!(self.compare(other), Verdict::Same | Verdict::Incomparable)
     }
 
+    /// Returns whether a server with this summary halts if a quorum has the other one.
+    pub(in crate::peer) fn diverges_from(&self, quorum: &Self) -> bool {
+        matches!(self.compare(quorum), Verdict::Diverged | Verdict::MachinesDiverged(_))
+    }
+
     /// Returns the names of the machines whose replies differ.
     pub(in crate::peer) fn other_replies<'a>(&'a self, other: &'a Self) -> impl Iterator<Item = &'a str> {
         self.pairs(other).filter(|(own, its)| own.replies != its.replies).map(|(own, _)| &*own.name)

@@ -132,3 +132,46 @@ fn follower_that_never_answers_delays_no_snapshot_and_no_start() {
     cluster.run_for(seconds(2));
     assert!(has_served(&cluster, 4));
 }
+
+/// Starts both observers with this program, and asks to make them a quorum of the voters.
+fn promote_starting_observers(program: Program, task_times: [u64; 5]) -> Cluster {
+    let mut cluster = fleet(with::<Good>, task_times);
+    cluster.may_all_halt = true;
+    for server in [4, 5] {
+        cluster.stop(sid(server));
+        cluster.releases.insert(sid(server), program);
+        cluster.start(sid(server));
+    }
+    cluster.run_for(seconds(1));
+    request_voters(&mut cluster, [3, 4, 5]);
+    cluster.run_for(seconds(1));
+    assert_eq!(voters(&cluster, 3), list(&[1, 2, 3]));
+    cluster
+}
+
+#[test]
+fn diverged_observers_do_not_become_a_quorum() {
+    for task_times in [[5, 5, 5, 3, 3], [3, 3, 3, 20, 20]] {
+        let mut cluster = promote_starting_observers(with::<Careless>, task_times);
+        cluster.run_for(seconds(50));
+        assert_eq!([1, 2, 3, 4, 5].map(|it| cluster.peer(sid(it)).halted), [false, false, false, true, true]);
+        assert_eq!(voters(&cluster, 3), list(&[1, 2, 3]));
+    }
+}
+
+#[test]
+fn healthy_observers_become_a_quorum_once_one_has_passed_or_they_give_up() {
+    for (task_times, wait) in [([3, 3, 3, 20, 10], 18), ([3, 3, 3, 100, 100], 60)] {
+        let mut cluster = promote_starting_observers(with::<Good>, task_times);
+        cluster.run_for(seconds(wait));
+        assert_eq!(voters(&cluster, 3), list(&[3, 4, 5]));
+    }
+}
+
+#[test]
+fn hurried_change_waits_for_no_comparison() {
+    let mut cluster = promote_starting_observers(with::<Good>, [40; 5]);
+    cluster.peer_mut(sid(3)).hurry_member_change();
+    cluster.run_for(seconds(1));
+    assert_eq!(voters(&cluster, 3), list(&[3, 4, 5]));
+}

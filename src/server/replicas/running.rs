@@ -57,6 +57,7 @@ impl Running {
                     })
                 }
                 Output::AbandonRequest => drop(self.client.take().inspect(|(_, request)| request.abort())),
+                Output::HurryChange => node.hurry_member_change(),
                 Output::GiveWay => node.give_way(),
                 Output::Ready => node.set_ready(),
                 Output::Problems(problems) => node.set_problems(problems),

@@ -82,9 +82,7 @@ impl Attendance {
 
     /// Records whether any voter is stopping. Call this before each plan.
     pub(super) fn observe_stops(&mut self, roster: Roster<'_>) {
-        let is_stopping_voter = |row: &Row<'_>| row.intent.is_stopping() && roster.is_voter(row.server);
-        let stops = roster.by_server(Heard::Recently).values().any(is_stopping_voter);
-        self.voter_stops.update(roster.now(), stops && roster.replaces_voters());
+        self.voter_stops.update(roster.now(), roster.has_stopping_voter() && roster.replaces_voters());
     }
 
     /// Returns the members that lost their link a moment ago, as all do in a failover.

@@ -63,6 +63,8 @@ pub(crate) enum Output {
     WriteRules(Rules, Option<i32>),
     /// Change the members to this list, if they have this version.
     ChangeMembers(List, Zxid),
+    /// Let the change in progress promote servers whose machines have not been compared yet.
+    HurryChange,
     /// Drop the read or write in progress, and report no result for it.
     AbandonRequest,
     /// Try to hand the leadership to another voter.

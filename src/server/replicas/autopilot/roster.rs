@@ -128,6 +128,13 @@ impl<'a> Roster<'a> {
             .filter(move |row| self.was_heard(row, heard))
     }
 
+    /// Returns whether a voter that is still running will exit by a deadline.
+    pub(super) fn has_stopping_voter(self) -> bool {
+        self.by_server(Heard::Recently)
+            .values()
+            .any(|row| row.intent.is_stopping() && self.is_voter(row.server))
+    }
+
     /// Returns the latest row of each server, including this replica's.
     pub(super) fn by_server(self, heard: Heard) -> BTreeMap<ServerId, Row<'a>> {
         let mut rows = BTreeMap::from([(self.status.server(), self.own())]);
