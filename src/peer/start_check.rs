@@ -5,7 +5,8 @@
 //! process asks for one full comparison, and waits for it. Meanwhile it votes and acknowledges as usual. It can even lead, and then
 //! its status shows that it serves, because its learners do. But it accepts no clients of its own, and is not ready.
 //!
-//! The server halts if that comparison proves its state wrong. Otherwise it serves, also if no quorum agrees.
+//! The server halts if that comparison proves its state wrong. Otherwise it serves. It also does if no quorum agrees, or after
+//! [`MAX_WAIT`], but then it keeps asking until a comparison has a result.
 
 use std::time::Duration;
 
@@ -39,7 +40,7 @@ impl Peer {
         if let Some(error) = check.error().filter(|_| !core.state.machines.is_empty()).cloned() {
             return self.halt(error.into());
         }
-        self.replica.start_check = None;
+        self.replica.end_start_check(is_needed);
         if self.leader.is_none() && self.serves_clients() {
             self.core.event(PeerEvent::Serving { epoch: self.core.protocol.zab().current_epoch() });
         }
@@ -53,7 +54,15 @@ impl Peer {
         {
             // If the link is lost, the next leader is asked.
             let _lost_with_the_link = self.send_to_leader(LeaderRequest::VerifyState);
+        } else if is_idle && self.serves_without_verdict() && self.level_of_leader() >= PROGRAMS_LEVEL {
+            // The leader grants this at most once a minute.
+            let _lost_with_the_link = self.send_to_leader(LeaderRequest::CompareMachines);
         }
+    }
+
+    /// Returns whether this server has given up waiting for its comparison, and has had none since.
+    pub(crate) fn serves_without_verdict(&self) -> bool {
+        self.replica.has_given_up() && !self.core.state.machines.is_empty()
     }
 
     /// Returns a statement that makes a leader with feature level 5 compare the machines, if this server waits for that. Such a

@@ -57,6 +57,8 @@ pub(super) struct Checkpoints {
     other_orders: Vec<String>,
     /// Whether the last full comparison has ended without a result.
     is_undecided: bool,
+    /// Whether this server has stopped waiting for its first full comparison, and none has had a result since.
+    has_given_up: bool,
 }
 
 #[derive(Debug)]
@@ -128,6 +130,16 @@ impl Replica {
     /// Returns whether this server's last full comparison has ended without a result.
     pub(in crate::peer) const fn lacks_verdict(&self) -> bool {
         self.checkpoints.is_undecided
+    }
+
+    /// Ends the wait for the first full comparison. `is_needed` is whether the machines should have had one.
+    pub(in crate::peer) fn end_start_check(&mut self, is_needed: bool) {
+        self.checkpoints.has_given_up =
+            self.start_check.take().is_some_and(|check| is_needed && !check.is_over());
+    }
+
+    pub(in crate::peer) const fn has_given_up(&self) -> bool {
+        self.checkpoints.has_given_up
     }
 
     /// Handles the leader's request for the digest of the state at `zxid`. Returns whether to call
@@ -224,6 +236,7 @@ impl Replica {
         {
             if is_full {
                 self.checkpoints.is_undecided = false;
+                self.checkpoints.has_given_up = false;
             }
             let Checkpoints { verified, other_replies, suspect, other_orders, .. } = &mut self.checkpoints;
             if is_full && let Some(check) = &mut self.start_check {

@@ -39,6 +39,10 @@ impl StartCheck {
         matches!(self.phase, Phase::Undecided)
     }
 
+    pub(super) const fn is_over(&self) -> bool {
+        matches!(self.phase, Phase::Over)
+    }
+
     /// Returns whether to ask the leader for a comparison now. The first request also tells it that this server has started, so only
     /// the later ones depend on `is_idle`: whether the server is in no full comparison, and could answer one.
     pub(in crate::peer) fn poll_request(&mut self, is_idle: bool) -> bool {

@@ -175,3 +175,20 @@ fn hurried_change_waits_for_no_comparison() {
     cluster.run_for(seconds(1));
     assert_eq!(voters(&cluster, 3), list(&[3, 4, 5]));
 }
+
+#[test]
+fn server_that_gives_up_waiting_is_compared_again() {
+    for (program, diverges) in [(with::<Good> as Program, false), (with::<Careless>, true)] {
+        let mut cluster = fleet(with::<Good>, [1, 1, 1, 1, 70]);
+        cluster.may_halt = Some(sid(5));
+        begin_start(&mut cluster, 5, program);
+        cluster.run_for(seconds(62));
+        assert!(has_served(&cluster, 5) && cluster.peer(sid(5)).serves_without_verdict());
+        // The server forgets the quorum's summary with its link.
+        add(&mut cluster, 1);
+        cluster.reset_link(sid(5));
+        cluster.run_for(seconds(80));
+        assert_eq!(has_diverged(&cluster), diverges);
+        assert!(!cluster.peer(sid(5)).serves_without_verdict());
+    }
+}
