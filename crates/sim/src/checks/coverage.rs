@@ -131,6 +131,8 @@ points! {
     WorkerLacksAddress = "a remote worker loses its lock after none of its addresses led to the quorum for too long",
     RunRepeated = "a periodic job repeats a run that has failed or was interrupted",
     ItemConsumed = "a handler of `consume` commits its result",
+    VerdictAfterMaxWait = "a diverged server gives up waiting for its verdict, serves, and halts later",
+    ComparisonsTimeOut = "the leader reports that its comparisons of the machines keep timing out",
 }
 
 impl CoveragePoint {
@@ -146,8 +148,10 @@ impl CoveragePoint {
                 | Self::HalfOfDisksLost
                 | Self::CopiesDiffer
                 | Self::QuorumSplitByHistories
-                // Only worlds of machines reach this.
+                // Only worlds of machines reach these.
                 | Self::StartOnlyHashes
+                | Self::VerdictAfterMaxWait
+                | Self::ComparisonsTimeOut
                 // Only worlds of replicas reach these.
                 | Self::CopyRunsBesideOriginal
                 | Self::SharedSessionReplaced

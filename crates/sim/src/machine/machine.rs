@@ -1,5 +1,6 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -38,6 +39,8 @@ pub(crate) struct Machine {
     pub(crate) timing: Option<Timing>,
     /// The state machines that the server's program has.
     pub(crate) program: Machines,
+    /// How long it takes to hash its state machines and to encode them, if that differs from the default.
+    pub(crate) task_times: Option<(Duration, Duration)>,
     /// Whether it already has the program that is being rolled out.
     pub(crate) has_newer_program: bool,
     /// Whether the program is known to compute a wrong state. That counts like damaged memory, at each start.
@@ -114,6 +117,7 @@ impl Machine {
             ensemble: None,
             timing: None,
             program: Machines::new(),
+            task_times: None,
             has_newer_program: false,
             has_faulty_program: false,
             node: None,

@@ -2,6 +2,7 @@
 
 mod accounts;
 mod ballast;
+mod comparisons;
 mod hash_keys;
 mod release;
 mod rollout;
@@ -74,8 +75,14 @@ impl Swarm {
     /// Like [`run`](Self::run), with a machine of the simulator whose releases are rolled out, held back, rolled back or removed.
     /// Some releases drop old code, and some make a server diverge. Its clients know which replies and answers they must get.
     /// One world in eight also has a machine of more than 1 MiB.
+    ///
+    /// One world in five tests the comparison of the machines instead. Its servers take up to minutes to hash and encode them, and
+    /// diverged servers start during membership changes, elections and restarts.
     #[must_use]
     pub fn run_rollout(&self, seed: u64) -> SwarmReport {
+        if seed % 5 == 4 {
+            return self.run_comparisons(seed);
+        }
         hash_keys::HashKeys::restart(seed);
         let mut releases =
             accounts::draw_releases(&mut SeededRng::seed_from_u64(seed ^ 0x526f_6c6c_6f75_7400));

@@ -26,9 +26,6 @@ const SENDERS: usize = 3;
 /// How long a server may take to serve in a calm world, and a release to take effect.
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// The fewest transactions in an epoch of a calm world. They take about a second.
-const SHORTEST_CALM_EPOCH: u32 = 200;
-
 type Condition<'a> = &'a (dyn Fn(&MachineStatus) -> bool + Sync);
 
 #[derive(Clone)]
@@ -72,8 +69,6 @@ impl Swarm {
             case.idle = Duration::ZERO;
             // Under this load, a server with a slow disk never catches up, so the operator would wait for ever.
             case.config.disk_latency = Latency::default();
-            // A restarted server serves only after a comparison of its machines, and each new epoch interrupts that.
-            case.config.limits.last_counter = case.config.limits.last_counter.max(SHORTEST_CALM_EPOCH);
         }
         let (faults_end, work_end) =
             (case.until, if is_calm { Time::from_micros(u64::MAX) } else { case.work_until });
@@ -228,7 +223,7 @@ impl Rollout {
     }
 }
 
-fn shuffled(len: usize, rng: &mut SeededRng) -> Vec<usize> {
+pub(super) fn shuffled(len: usize, rng: &mut SeededRng) -> Vec<usize> {
     let mut places: Vec<_> = (0..len).collect();
     places.sort_by_cached_key(|_| rng.next_u64());
     places

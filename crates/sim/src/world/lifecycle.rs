@@ -64,6 +64,9 @@ impl World {
         peer.limits = inner.config.limits.clone();
         peer.set_machines(machine.program.clone());
         quorate::hooks::simulate_machines(&mut peer);
+        if let Some((hashing, encoding)) = machine.task_times {
+            quorate::hooks::time_machine_tasks(&mut peer, hashing, encoding);
+        }
         if let Some((supported, introduced)) = machine.release {
             quorate::hooks::set_feature_levels(&mut peer, supported, introduced);
         }
