@@ -2,9 +2,10 @@
 
 use crate::load::limits::REPLY_PER_UNIT;
 use crate::machine::MachineTask;
-use crate::types::ServerId;
+use crate::types::{ServerId, Zxid};
 
 use super::Peer;
+use super::comparison::Summary;
 use super::leader_messages::{Answers, LeaderRequest, Question, Tried};
 use super::levels::{MACHINES_LEVEL, PROGRAMS_LEVEL};
 
@@ -16,7 +17,7 @@ pub(super) struct OpenAnswers {
     /// The trial of a conversion, until the host takes it.
     pub(super) task: Option<MachineTask>,
     /// A full summary, until the leader has named its feature level. That decides the form of the summary.
-    pub(super) summary: Option<LeaderRequest>,
+    pub(super) summary: Option<(Zxid, Summary)>,
 }
 
 impl Peer {
@@ -30,7 +31,7 @@ impl Peer {
             MACHINES_LEVEL => LeaderRequest::Machines(program.offers_for_older(|name| state.version(name))),
             _ => return,
         };
-        for statement in self.statement_for_start_check().into_iter().chain([statement]) {
+        for statement in self.statement_for_startup().into_iter().chain([statement]) {
             // If the link is lost, the program is stated to the next leader.
             let _lost_with_the_link = self.send_to_leader(statement);
         }

@@ -157,6 +157,6 @@ impl Peer {
         }
         self.clients.handle_applied(&mut self.core, transaction, outcome, &mut self.replica.changes);
         self.handle_leader_replies();
-        self.reach_checkpoint();
+        self.answer_due_rounds();
     }
 }

@@ -6,9 +6,9 @@
 use crate::types::{ClientId, ErrorCode, Now, Origin, ServerId, pop_front_if};
 use crate::zab::Confirmation;
 
+use super::comparison::Scope;
 use super::leader::ConfirmedReply;
 use super::leader_messages::{DeferredReply, HeartbeatAck, LeaderReply, LeaderRequest, UrgentReply};
-use super::levels::PROGRAMS_LEVEL;
 use super::members::may_change_members;
 use super::{CloseReason, Connected, Peer};
 
@@ -158,57 +158,8 @@ impl Peer {
     pub(crate) fn handle_free_space(&mut self, now: Now, free: Option<u64>) {
         self.core.now = now;
         if !self.halted && self.replica.make_space(&self.core, free) {
-            self.request_comparison();
+            self.request_full_round();
         }
-    }
-
-    /// Asks for a full comparison, because this server needs a snapshot. Machines are saved only at such a comparison, and the
-    /// leader asks everybody only for its own snapshots.
-    pub(super) fn request_comparison(&mut self) {
-        if !self.core.state.machines.is_empty()
-            && self.leader.is_none()
-            && self.level_of_leader() >= PROGRAMS_LEVEL
-        {
-            let _lost_with_the_link = self.send_to_leader(LeaderRequest::CompareMachines);
-        }
-    }
-
-    /// Compares the states of the servers if this server leads.
-    pub(super) fn compare_states(&mut self) {
-        if let Some(leader) = &mut self.leader {
-            let (core, replica) = (&self.core, &self.replica);
-            leader.compare_states(core, replica.can_hash_machines(core), replica.wants_snapshot(core));
-            self.send_replies();
-        }
-    }
-
-    /// Sends the digest of the current state if the leader asked for it.
-    pub(super) fn reach_checkpoint(&mut self) {
-        while let Some(digest) = self.replica.reach_checkpoint(&mut self.core) {
-            self.send_digest(digest);
-        }
-    }
-
-    pub(super) fn send_digest(&mut self, digest: LeaderRequest) {
-        let is_full = matches!(&digest, LeaderRequest::Summary { summary, .. } if summary.digest.is_full());
-        if is_full && self.level_of_leader() == 0 {
-            self.answers.summary = Some(digest);
-        } else {
-            // A failure to send can be ignored: losing the link to the leader also ends this server's comparison of states.
-            let _lost_with_the_link = self.send_to_leader(digest);
-        }
-        self.check_state();
-    }
-
-    fn check_state(&mut self) {
-        match self.replica.check_state(&mut self.core) {
-            Ok(true) => {
-                let _lost_with_the_link = self.send_to_leader(LeaderRequest::CompareMachines);
-            }
-            Ok(_) => {}
-            Err(why) => return self.halt(why),
-        }
-        self.continue_start_check();
     }
 
     /// Sends the replies that waited for this confirmation: a quorum has confirmed that this server still led when it
@@ -298,38 +249,25 @@ impl Peer {
             LeaderReply::Supports { level } => {
                 core.leader_level = level.min(core.config.levels.highest);
                 let summary = self.answers.summary.take();
-                self.continue_start_check();
+                self.continue_startup();
                 // The statement of its program allows a promotion, so the leader must know by then that this server has started.
-                self.request_start_check();
+                self.request_verdict();
                 self.state_program();
-                summary.into_iter().for_each(|summary| self.send_digest(summary));
+                if let Some((zxid, summary)) = summary {
+                    self.send_summary(zxid, summary);
+                }
             }
             LeaderReply::Programs(identities) => self.record_programs(identities),
             LeaderReply::TryVersion { zxid, name, version } => {
                 self.answers.task = core.state.machines.try_upgrade(&name, version, zxid);
             }
             LeaderReply::Decode(question) => self.answer_question(question),
-            LeaderReply::SendDigest { zxid } | LeaderReply::SendFullDigest { zxid } => {
-                if self.replica.open_checkpoint(
-                    core,
-                    zxid,
-                    matches!(reply, LeaderReply::SendFullDigest { .. }),
-                ) {
-                    self.reach_checkpoint();
-                }
-                self.continue_start_check();
-            }
-            LeaderReply::QuorumDigest { zxid, digest } => {
-                self.replica.record_quorum_summary(zxid, digest.into());
-                self.check_state();
-            }
-            LeaderReply::QuorumSummary { zxid, summary } => {
-                self.replica.record_quorum_summary(zxid, summary);
-                self.check_state();
-            }
+            LeaderReply::SendDigest { zxid } => self.handle_summary_request(zxid, Scope::Routine),
+            LeaderReply::SendFullDigest { zxid } => self.handle_summary_request(zxid, Scope::Full),
+            LeaderReply::QuorumDigest { zxid, digest } => self.handle_verdict(zxid, digest.into()),
+            LeaderReply::QuorumSummary { zxid, summary } => self.handle_verdict(zxid, summary),
             LeaderReply::QuorumSummaryWithFields { zxid, summary, fields } => {
-                self.replica.record_quorum_summary(zxid, summary.with_fields(fields));
-                self.check_state();
+                self.handle_verdict(zxid, summary.with_fields(fields));
             }
             LeaderReply::ReadIndex { token } => {
                 for (client, number) in self.clients.take_confirmed(token) {

@@ -14,9 +14,9 @@ use crate::types::{
 };
 
 use super::MemberChange;
+use super::comparison::{Digest, Summary};
 use super::cost::Cost;
-use super::levels::{CONDITIONS_LEVEL, FIELDS_LEVEL, MACHINES_LEVEL, PROGRAMS_LEVEL};
-use super::replica::{Digest, Summary};
+use super::levels::{CONDITIONS_LEVEL, MACHINES_LEVEL};
 
 /// A request from a server to its leader. Sent in the order of the clients' requests, except that `Touch`,
 /// `Heartbeats` and `Answers` can overtake others.
@@ -132,12 +132,6 @@ impl LeaderRequest {
                 } else {
                     Err((write.client, write.number))
                 }
-            }
-            Self::Summary { zxid, summary } if level < PROGRAMS_LEVEL || !summary.has_parts() => {
-                Ok(Self::Digest { zxid, digest: summary.digest })
-            }
-            Self::Summary { zxid, summary } if level >= FIELDS_LEVEL && summary.has_fields() => {
-                Ok(Self::SummaryWithFields { zxid, fields: summary.fields(), summary })
             }
             request => Ok(request),
         }

@@ -3,13 +3,14 @@
 //! A *step* is one call of [`handle_input`](Peer::handle_input) or [`handle_timeout`](Peer::handle_timeout), with the
 //! outputs that follow.
 
-// A peer has five modules:
+// A peer has six modules:
 //
 // | folder | contents |
 // |---|---|
 // | `clients` | `Clients` serves the clients of this server: requests, watches, heartbeats |
 // | `leader` | `Leader` exists while this server leads: it validates requests, and expires sessions and nodes |
-// | `replica` | `Replica` keeps the replicated state: applies transactions, saves snapshots, compares digests |
+// | `replica` | `Replica` keeps the replicated state: applies transactions, saves snapshots |
+// | `comparison` | compares the servers' states, so that a diverged server halts |
 // | `members` | which servers belong to the ensemble |
 // | `member_changes` | `MemberChanges` has the leader change the members, and admit guests |
 //
@@ -22,7 +23,6 @@
 // | `protocol` | messages, and the outputs of the election and of ZAB |
 // | `serving` | what a server does while it has a leader; which requests it has capacity for |
 // | `lag` | whether a learner is too far behind to serve, or cannot write |
-// | `start_check` | the comparison of the machines that a server waits for after its start |
 // | `leader_link`, `leader_messages` | requests to the leader, and its replies |
 // | `levels` | what each feature level has added |
 // | `answers` | what a learner states about its machines, and which commands it understands |
@@ -31,6 +31,7 @@
 
 mod answers;
 mod clients;
+mod comparison;
 mod config;
 mod core;
 mod cost;
@@ -50,7 +51,6 @@ mod output;
 mod protocol;
 mod replica;
 mod serving;
-mod start_check;
 #[cfg(test)]
 mod tests;
 
@@ -63,7 +63,7 @@ use thiserror::Error;
 use crate::consensus::other_voters;
 use crate::election::Servers;
 use crate::machine::{
-    EncodedStates, MachineError, MachineStatus, MachineTask, MachineTaskDone, NODES, QueryTime, TaskResult,
+    MachineError, MachineStatus, MachineTask, MachineTaskDone, NODES, QueryTime, TaskResult,
 };
 use crate::tree::MemoryFault;
 use crate::types::{ClientId, EnsembleId, LogEntry, LogOp, Now, Recovered, ServerId, Time, WriteBatch, Zxid};
@@ -282,9 +282,9 @@ impl Peer {
         }
         self.handle_protocol_timeout();
         self.core.try_addresses();
-        let is_unverified = self.is_unverified();
+        let awaits_verdict = self.awaits_verdict();
         if let Some(leader) = &mut self.leader {
-            leader.expire_sessions(&mut self.core, is_unverified, || self.clients.take_active());
+            leader.expire_sessions(&mut self.core, awaits_verdict, || self.clients.take_active());
         }
         if self.next_tick.is_some_and(|tick| tick <= now.time) {
             self.tick();
@@ -403,7 +403,7 @@ impl Peer {
         let mut problems = self.core.protocol.problems(now.time);
         problems.extend(self.core.protocol.clock_problem(now));
         if let Some(leader) = &self.leader {
-            problems.extend(leader.comparison_problems());
+            problems.extend(leader.rounds.problems());
             problems.extend(leader.failed_versions(now.time));
         }
         problems.extend(self.replica.problems(&self.core, now.time));
@@ -468,7 +468,7 @@ impl Peer {
     #[allow(dead_code, reason = "replicas are an optional feature")]
     pub(crate) fn hurry_member_change(&mut self) {
         if let Some(leader) = &mut self.leader {
-            leader.trust_starters();
+            leader.rounds.trust_starters();
         }
     }
 
@@ -518,12 +518,6 @@ impl Peer {
     /// Flips a bit in the tree, as faulty memory could.
     pub(crate) fn flip_bit(&mut self, fault: &MemoryFault) {
         self.core.state.tree.flip_bit(fault);
-    }
-
-    fn handle_encoded(&mut self, zxid: Zxid, states: EncodedStates) {
-        if let Some(digest) = self.replica.handle_encoded(&mut self.core, zxid, states) {
-            self.send_digest(digest);
-        }
     }
 
     fn halt_on_error(&mut self, result: Result<(), Halt>) {

@@ -1,6 +1,6 @@
 //! Starts and stops serving clients. A leader serves once its epoch is established. A learner serves while it is synced
 //! and connected to the leader, unless it [lags](super::lag) far or cannot write. A server with machines first waits for their
-//! [comparison](super::start_check).
+//! [comparison](super::comparison).
 
 use crate::election::MissingVoters;
 use crate::types::{ClientId, Epoch, Time, Zxid};
@@ -20,11 +20,11 @@ impl Peer {
     }
 
     pub(super) fn serves_clients(&self) -> bool {
-        self.is_serving() && !self.lag.is_unfit() && !self.is_unverified_learner()
+        self.is_serving() && !self.lag.is_unfit() && !self.awaits_verdict_as_learner()
     }
 
     pub(crate) fn accepts_clients(&self) -> bool {
-        self.serves_clients() && !self.is_unverified()
+        self.serves_clients() && !self.awaits_verdict()
     }
 
     /// Returns why this server does not [accept clients](Self::accepts_clients), if it does not.
@@ -37,7 +37,7 @@ impl Peer {
             (None, _) => self.why_without_leader(now),
             (_, Some(problem)) => NotServing::LargeFramesLost(problem),
             _ if self.lag.is_far() => NotServing::FarBehind,
-            _ if self.is_serving() && self.is_unverified() => NotServing::ComparesMachines,
+            _ if self.is_serving() && self.awaits_verdict() => NotServing::ComparesMachines,
             (Some(leader), _) if leader == self.core.config.server => NotServing::Elected,
             (Some(leader), _) => NotServing::Joining(leader),
         })
@@ -99,18 +99,18 @@ impl Peer {
         if self.replica.disk_full {
             self.report_disk_full();
         }
-        self.continue_start_check();
-        self.request_start_check();
-        // A new leader knows of no disagreement, and would leave this observer out when the deciding voter returns.
-        if self.replica.lacks_verdict() && !self.core.protocol.zab().is_voter() {
-            self.request_comparison();
+        self.continue_startup();
+        self.request_verdict();
+        // A new leader knows of no split, and would leave this observer out when the deciding voter returns.
+        if self.replica.comparison.was_split() && !self.core.protocol.zab().is_voter() {
+            self.request_full_round();
         }
     }
 
     /// Disconnects all clients, because answers cannot be guaranteed without a leader.
     pub(super) fn stop_serving(&mut self) {
         self.next_tick = None;
-        if self.core.protocol.end_serving() && !self.lag.is_unfit() && !self.is_unverified_learner() {
+        if self.core.protocol.end_serving() && !self.lag.is_unfit() && !self.awaits_verdict_as_learner() {
             self.core.event(PeerEvent::NotServing);
         }
         self.lag = Lag::default();
@@ -127,7 +127,7 @@ impl Peer {
     pub(super) fn handle_connect(&mut self, client: ClientId, request: SessionRequest) {
         let is_read_only = request.accepts_read_only
             && self.core.is_read_only(self.core.now.time)
-            && self.replica.unconfirmed_error().is_none();
+            && self.replica.comparison.startup.unconfirmed_error().is_none();
         let is_serving = self.accepts_clients() || is_read_only;
         if let Some(request) = self.clients.handle_connect(&mut self.core, is_serving, client, request) {
             self.forward_connect(client, request);
@@ -135,7 +135,7 @@ impl Peer {
     }
 
     /// Runs twice per tick. Reports active sessions and heartbeats to the leader. A leader also compares the servers'
-    /// digests, deletes expired nodes, and raises the feature level when all members support a higher one.
+    /// states, deletes expired nodes, and raises the feature level when all members support a higher one.
     pub(super) fn tick(&mut self) {
         self.next_tick = Some(self.core.now.time + self.core.config.timing.tick / 2);
         for sessions in self.clients.take_active().chunks(MAX_TOUCHED) {
@@ -144,11 +144,11 @@ impl Peer {
         self.report_heartbeats();
         self.send_answers(true);
         self.check_lag();
-        self.continue_start_check();
-        self.request_start_check();
+        self.continue_startup();
+        self.request_verdict();
         // If the voters keep restarting, no leader's snapshot ever becomes due.
         if self.replica.is_snapshot_overdue(&self.core) {
-            self.request_comparison();
+            self.request_full_round();
         }
         self.compare_states();
         if let Some(leader) = &mut self.leader {
@@ -165,7 +165,7 @@ impl Peer {
 
     /// Disconnects all clients when this server has fallen far behind or cannot write, and accepts them again when that has ended.
     fn check_lag(&mut self) {
-        if !self.lag.measure(&self.core) || self.is_unverified() {
+        if !self.lag.measure(&self.core) || self.awaits_verdict() {
             return;
         }
         if self.lag.is_unfit() {

@@ -14,7 +14,7 @@ impl Leader {
     pub(in crate::peer) fn record_disk_full(&mut self, server: ServerId, full: bool) {
         if full {
             self.full_disks.insert(server);
-            self.comparison.end_pause_of_requests();
+            self.rounds.end_pause_of_requests();
         } else {
             self.full_disks.remove(&server);
         }

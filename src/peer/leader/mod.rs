@@ -3,7 +3,6 @@
 
 mod client_queue;
 mod commands;
-mod comparison;
 mod disk_space;
 mod expensive_queue;
 mod feature_level;
@@ -30,11 +29,11 @@ use crate::types::{
 };
 use crate::zab::{Confirmation, SyncMode};
 
+use super::comparison::{Rounds, Summary};
 use super::core::Core;
 use super::leader_messages::{DeferredReply, HeartbeatAck, LeaderReply, LeaderRequest};
 use super::members::superuser;
 
-use comparison::Comparison;
 use expensive_queue::ExpensiveQueue;
 use numbered_writes::NumberedWrites;
 use programs::Programs;
@@ -57,7 +56,7 @@ pub(super) struct Leader {
     /// The replies, with their recipients, that are held until a quorum confirms this server's leadership. They could
     /// be wrong if another leader has taken over.
     confirmations: VecDeque<(Confirmation, Vec<(ServerId, ConfirmedReply)>)>,
-    comparison: Comparison,
+    pub(super) rounds: Rounds,
     programs: Programs,
     versions: Versions,
     /// The servers whose disks are full.
@@ -91,7 +90,7 @@ impl Leader {
             sessions: SessionTracker::new(core),
             numbered: NumberedWrites::default(),
             confirmations: VecDeque::new(),
-            comparison: Comparison::default(),
+            rounds: Rounds::default(),
             programs: Programs::new(core),
             versions: Versions::new(core),
             full_disks: BTreeSet::new(),
@@ -149,7 +148,7 @@ impl Leader {
     pub(super) fn forget_learner(&mut self, core: &Core, learner: ServerId, mode: SyncMode) {
         self.record_disk_full(learner, false);
         self.programs.forget(core, learner);
-        self.forget_comparison(core, learner, mode);
+        self.rounds.handle_sync(core, learner, mode);
     }
 
     /// Does the work that is due twice per tick.
@@ -198,8 +197,8 @@ impl Leader {
                 answers.tried.take().into_iter().for_each(|tried| self.end_trial(core.now.time, from, tried));
                 self.programs.record_answers(from, answers);
             }
-            LeaderRequest::CompareMachines => self.comparison.request_full(core.now.time),
-            LeaderRequest::VerifyState => self.comparison.handle_start(core.now.time, from),
+            LeaderRequest::CompareMachines => self.rounds.request_full(core.now.time),
+            LeaderRequest::VerifyState => self.rounds.handle_start(core.now.time, from),
             LeaderRequest::DiskFull(full) => self.record_disk_full(from, full),
             LeaderRequest::Touch(sessions) => self.touch_sessions(core.now.time, &sessions),
             LeaderRequest::Heartbeats { mut sessions, round } => {
@@ -215,14 +214,23 @@ impl Leader {
                 let committed = core.protocol.zab().committed();
                 self.reply_if_leading(core, from, committed, LeaderReply::ReadIndex { token });
             }
-            LeaderRequest::Digest { zxid, digest } => self.record_summary(core, from, zxid, digest.into()),
-            LeaderRequest::Summary { zxid, summary } => self.record_summary(core, from, zxid, summary),
+            LeaderRequest::Digest { zxid, digest } => self.handle_summary(core, from, zxid, digest.into()),
+            LeaderRequest::Summary { zxid, summary } => self.handle_summary(core, from, zxid, summary),
             LeaderRequest::SummaryWithFields { zxid, summary, fields } => {
-                self.record_summary(core, from, zxid, summary.with_fields(fields));
+                self.handle_summary(core, from, zxid, summary.with_fields(fields));
             }
             // The peer passes these to `members`.
             LeaderRequest::ChangeMembers { .. } | LeaderRequest::ConfiguredMembers(_) => {}
         }
+    }
+
+    /// Begins the next round of the comparison, if one is needed.
+    pub(super) fn advance_rounds(&mut self, core: &Core, can_hash: bool, wants_snapshot: bool) {
+        self.rounds.advance(core, can_hash, wants_snapshot, &mut self.replies);
+    }
+
+    fn handle_summary(&mut self, core: &mut Core, from: ServerId, zxid: Zxid, summary: Summary) {
+        self.rounds.handle_summary(core, from, zxid, summary, &mut self.replies);
     }
 
     /// Removes and returns the replies that can be sent now, with their recipients.

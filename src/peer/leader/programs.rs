@@ -166,7 +166,7 @@ impl Leader {
             return;
         };
         let identities = program.identity.zip(own.identity);
-        self.comparison.meet_learner(from, identities.is_some_and(|(its, own)| its != own));
+        self.rounds.meet_learner(from, identities.is_some_and(|(its, own)| its != own));
         let is_trusted = learner.is_trusted || program.is_same_as(own);
         *learner = Learner { program: Some(program), is_trusted, ..Learner::default() };
         let held = self.programs.held.iter().filter(|_| !is_trusted);

@@ -118,12 +118,12 @@ impl Leader {
     }
 
     /// Closes one batch of expired sessions. The rest follows after a pause. `take_active` returns the sessions of this
-    /// server's clients that were active since the last tick. `is_unverified` is whether this server still waits for the
+    /// server's clients that were active since the last tick. `awaits_verdict` is whether this server still waits for the
     /// comparison after its start.
     pub(in crate::peer) fn expire_sessions(
         &mut self,
         core: &mut Core,
-        is_unverified: bool,
+        awaits_verdict: bool,
         take_active: impl FnOnce() -> Vec<SessionId>,
     ) {
         let now = core.now.time;
@@ -132,7 +132,7 @@ impl Leader {
         // Without a quorum, no client can renew its session. An expiry would wait in the log, and count if this server leads again.
         let misses_quorum = core.protocol.zab().misses_quorum();
         // Nor can it while all servers compare their machines. The first client of any server shows that this has ended.
-        let all_may_compare = is_unverified && !self.sessions.has_had_client;
+        let all_may_compare = awaits_verdict && !self.sessions.has_had_client;
         self.sessions.deadlines.set_paused(misses_quorum || all_may_compare);
         if misses_quorum || self.sessions.expire_from > now {
             return;

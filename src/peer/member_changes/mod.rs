@@ -223,7 +223,7 @@ impl MemberChanges {
                 || self.is_configured_by_quorums(core, &next))
         {
             // If those servers have diverged, they would outvote the healthy ones, which would then halt.
-            if leader.starters_form(core.now.time, &quorum) {
+            if leader.rounds.starters().form(core.now.time, &quorum) {
                 self.phase = Phase::Joining { waiting_since: None };
                 return false;
             }

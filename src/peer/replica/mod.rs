@@ -1,36 +1,28 @@
-//! The replicated state, and how a server keeps it: it applies committed transactions, saves and receives snapshots,
-//! and compares its state with those of the other servers.
+//! The replicated state, and how a server keeps it: it applies committed transactions, and saves and receives snapshots.
 
 mod apply_queue;
 mod builder;
-mod digest;
-mod digests;
 mod machine_tasks;
 mod machines;
 mod snapshot;
 mod snapshot_schedule;
 mod snapshot_tasks;
 mod snapshot_transfer;
-mod start_check;
 mod state;
-mod summary;
 
 use crate::consensus::EnsembleProblem;
 use crate::machine::MachineError;
 use crate::types::{Change, EntryKind, Time, Txn, Zxid};
 
+use super::comparison::LocalComparison;
 use super::core::Core;
 use super::{PeerConfig, PeerEvent, UnsupportedLevel};
 
-use digests::Checkpoints;
 use snapshot_tasks::SnapshotTasks;
 
 pub(super) use apply_queue::{ApplyQueue, Committed};
-pub(super) use digest::Digest;
 pub(super) use machines::check_program;
-pub(super) use start_check::StartCheck;
 pub(super) use state::ApplyOutcome;
-pub(super) use summary::Summary;
 
 pub(crate) use snapshot::level_of_snapshot;
 
@@ -47,9 +39,7 @@ pub(super) struct Replica {
     replay_to: Option<Zxid>,
     pub(super) apply_queue: ApplyQueue,
     snapshots: SnapshotTasks,
-    checkpoints: Checkpoints,
-    /// Present from the start of a server with machines until it may serve clients.
-    pub(super) start_check: Option<StartCheck>,
+    pub(super) comparison: LocalComparison,
     /// Whether the disk is full.
     pub(super) disk_full: bool,
 }
@@ -61,8 +51,7 @@ impl Replica {
             changes: Vec::new(),
             apply_queue: ApplyQueue::default(),
             snapshots: SnapshotTasks::new(core.config.seed),
-            checkpoints: Checkpoints::default(),
-            start_check: (!core.config.machines.is_empty()).then(StartCheck::default),
+            comparison: LocalComparison::new(!core.config.machines.is_empty()),
             disk_full: false,
         }
     }
@@ -81,12 +70,13 @@ impl Replica {
         let Committed { zxid, kind, ref transaction, len } = *committed;
         let ends_version = core.state.ends_version(kind, &transaction.txn);
         let mut outcome = core.state.apply_entry(zxid, kind, transaction, &mut self.changes);
-        if let (Err(error), Some(check)) = (&outcome, &mut self.start_check) {
-            if let Some(lenient) = check.pass_over(&core.state, transaction, error) {
+        if let Err(error) = &outcome {
+            let startup = &mut self.comparison.startup;
+            if let Some(lenient) = startup.pass_over(core, transaction, error) {
                 outcome = core.state.apply_entry(zxid, kind, &lenient, &mut self.changes);
             }
             // A command that was passed over is the likely cause of any later failure.
-            outcome = outcome.map_err(|error| check.error().cloned().unwrap_or(error));
+            outcome = outcome.map_err(|error| startup.unconfirmed_error().cloned().unwrap_or(error));
         }
         if let Err(MachineError::Panicked { last, .. }) = &mut outcome {
             *last = core.protocol.zab().tip().max(zxid);
@@ -112,20 +102,14 @@ impl Replica {
         Ok(outcome)
     }
 
-    /// Returns the error of a command that was [passed over](StartCheck), until a quorum has confirmed the state.
-    pub(super) fn unconfirmed_error(&self) -> Option<&MachineError> {
-        self.start_check.as_ref()?.error()
-    }
-
     /// Returns the problems of this server's machines.
     pub(super) fn problems(&self, core: &Core, now: Time) -> impl Iterator<Item = EnsembleProblem> {
-        self.snapshots.schedule.problem(core).into_iter().chain(self.checkpoints.problems(now))
+        self.snapshots.schedule.problem(core).into_iter().chain(self.comparison.problems(now))
     }
 
-    /// Drops the open comparisons, any unverified snapshot and the proposed commands, because the leader is lost.
+    /// Drops the open rounds, any unverified snapshot and the proposed commands, because the leader is lost.
     pub(super) fn handle_leader_lost(&mut self, core: &mut Core) {
-        self.checkpoints.clear();
-        self.start_check.iter_mut().for_each(StartCheck::handle_leader_lost);
+        self.comparison.handle_leader_lost();
         core.state.machines.forget_decoded();
         self.drop_unverified_snapshot(core);
     }

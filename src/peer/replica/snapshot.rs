@@ -25,9 +25,10 @@ use crate::session::Sessions;
 use crate::tree::{DecodedNode, TreeRestore};
 use crate::types::{Lineage, SnapshotChunk, VersionRange, Zxid};
 
+use super::super::comparison::Digest;
 use super::super::levels::MACHINES_LEVEL;
 use super::state::tree_limits;
-use super::{Digest, PeerConfig, ReplicatedState, UnsupportedLevel};
+use super::{PeerConfig, ReplicatedState, UnsupportedLevel};
 
 /// The first bytes of a snapshot.
 const MAGIC: [u8; 6] = *b"QSTATE";
@@ -74,7 +75,7 @@ impl SnapshotWriter {
             magic: MAGIC,
             feature_level: state.feature_level.to_be_bytes(),
             zxid: state.applied,
-            digest: Digest::new(state),
+            digest: Digest::new(state.digest()),
             nodes: state.tree.len() as u64,
             lineage,
         };
@@ -297,7 +298,7 @@ impl StateRestore {
             feature_level,
             lineage,
         };
-        let found = Digest::new(&state);
+        let found = Digest::new(state.digest());
         if found.differs_from(expected) {
             return Err(RestoreError::Digest { expected: expected.sum(), found: found.sum() });
         }

@@ -1,4 +1,4 @@
-use crate::machine::{Context, Installed, MachineError};
+use crate::machine::{Context, Installed, MachineError, NODES};
 use crate::session::{Sessions, WriteStatus};
 use crate::tree::{Tree, TreeLimits};
 use crate::types::{
@@ -6,6 +6,7 @@ use crate::types::{
     WriteResult, Zxid,
 };
 
+use super::super::comparison::{Digest, Summary};
 use super::super::{Limits, PeerConfig};
 
 /// The feature level of a new ensemble.
@@ -67,9 +68,19 @@ impl ReplicatedState {
     }
 
     /// Like [`digest`](Self::digest), without the machines and the stored answers.
-    pub(super) fn digest_without_replies(&self) -> u64 {
+    fn digest_without_replies(&self) -> u64 {
         let level = u64::from(self.feature_level - FIRST_LEVEL);
         self.tree.digest().wrapping_add(self.sessions.digest_without_answers()).wrapping_add(level)
+    }
+
+    /// Returns what a routine round compares.
+    pub(in crate::peer) fn summary(&self) -> Summary {
+        let digest = Digest::new(self.digest());
+        // The sessions keep the replies of a machine that was removed.
+        if self.machines.is_empty() && self.tree.lookup(NODES).is_none() {
+            return digest.into();
+        }
+        Summary::in_parts(digest, self.digest_without_replies(), self.machines.digests())
     }
 
     /// Returns the digest for the status. The simulator compares that after every step. It must notice another state of a machine,

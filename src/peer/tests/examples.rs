@@ -8,10 +8,10 @@ use bytes::Bytes;
 use crate::election::{Notification, ServerState, Vote};
 use crate::machine::encoding::FieldHashes;
 use crate::machine::{Offer, Program};
+use crate::peer::comparison::{Digest, Summary};
 use crate::peer::leader_messages::{
     Answers, ForwardedWrite, HeartbeatAck, LeaderReply, LeaderRequest, Question, Tried, UrgentReply,
 };
-use crate::peer::replica::{Digest, Summary};
 use crate::peer::{Ensemble, MemberChange, Message};
 use crate::session::{RecordedAnswer, SessionRecord};
 use crate::types::{

@@ -1,9 +1,9 @@
 use serde::{Deserialize, Serialize};
 
 use crate::machine::encoding::FieldHashes;
-use crate::machine::{EncodedStates, MachineDigest, NODES};
+use crate::machine::{EncodedStates, MachineDigest};
 
-use super::{Digest, ReplicatedState};
+use super::digest::Digest;
 
 /// What servers compare of their states.
 ///
@@ -11,7 +11,7 @@ use super::{Digest, ReplicatedState};
 /// with machines is compared in parts.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(in crate::peer) struct Summary {
-    pub(in crate::peer) digest: Digest,
+    pub(super) digest: Digest,
     /// `None` if there has never been a machine, and from a server below feature level 5.
     parts: Option<Parts>,
 }
@@ -23,9 +23,18 @@ struct Parts {
     machines: Vec<MachineDigest>,
 }
 
-/// How a server's state compares with a quorum's.
+/// What a round compares.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(in crate::peer) enum Scope {
+    /// The tree, the sessions and the replies of the machines.
+    Routine,
+    /// All that, and the states of the machines.
+    Full,
+}
+
+/// How a server's summary compares with the verdict.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) enum Verdict {
+pub(super) enum Finding {
     Same,
     /// The digests have different versions.
     Incomparable,
@@ -38,12 +47,9 @@ pub(super) enum Verdict {
 }
 
 impl Summary {
-    /// Returns the summary without the states of the machines.
-    pub(super) fn new(state: &ReplicatedState) -> Self {
-        let parts = || Parts { rest: state.digest_without_replies(), machines: state.machines.digests() };
-        // The sessions keep the replies of a machine that was removed.
-        let has_had_machines = !state.machines.is_empty() || state.tree.lookup(NODES).is_some();
-        Self { digest: Digest::new(state), parts: has_had_machines.then(parts) }
+    /// Returns a routine summary in parts. `rest` is the digest of all that no reply affects.
+    pub(in crate::peer) const fn in_parts(digest: Digest, rest: u64, machines: Vec<MachineDigest>) -> Self {
+        Self { digest, parts: Some(Parts { rest, machines }) }
     }
 
     /// Returns the full summary.
@@ -65,15 +71,15 @@ impl Summary {
     }
 
     /// Returns the hashes of each machine's fields. The encoded summary lacks them.
-    pub(in crate::peer) fn fields(&self) -> Vec<Option<FieldHashes>> {
+    pub(super) fn fields(&self) -> Vec<Option<FieldHashes>> {
         self.machines().iter().map(|machine| machine.fields.clone()).collect()
     }
 
-    pub(in crate::peer) fn has_fields(&self) -> bool {
+    pub(super) fn has_fields(&self) -> bool {
         self.machines().iter().any(|machine| machine.fields.is_some())
     }
 
-    pub(in crate::peer) fn has_orders(&self) -> bool {
+    pub(super) fn has_orders(&self) -> bool {
         self.machines().iter().any(|machine| machine.fields.as_ref().is_some_and(FieldHashes::has_orders))
     }
 
@@ -85,7 +91,19 @@ impl Summary {
         Self { digest: Digest::example(), parts: Some(Parts { rest: 3, machines: vec![machine] }) }
     }
 
-    pub(in crate::peer) const fn has_parts(&self) -> bool {
+    /// Returns a summary for tests, with these hashes of one machine.
+    #[cfg(test)]
+    pub(super) fn of_machine(state: u64, replies: u64) -> Self {
+        let machine =
+            MachineDigest { name: "a".into(), replies, state: Some(state), newest_version: 1, fields: None };
+        Self::in_parts(Digest::new(replies).with_machines(state), 0, vec![machine])
+    }
+
+    pub(super) fn scope(&self) -> Scope {
+        if self.digest.is_full() { Scope::Full } else { Scope::Routine }
+    }
+
+    pub(super) const fn has_parts(&self) -> bool {
         self.parts.is_some()
     }
 
@@ -98,7 +116,7 @@ impl Summary {
     }
 
     /// Returns whether both are known to be of the same state, whatever the replies.
-    pub(in crate::peer) fn has_state_of(&self, other: &Self) -> bool {
+    pub(super) fn has_state_of(&self, other: &Self) -> bool {
         match self.rests(other) {
             Some((own, its)) => own == its && self.pairs(other).all(|(own, its)| own.has_state_of(its)),
             None => self.digest == other.digest,
@@ -106,50 +124,50 @@ impl Summary {
     }
 
     /// Returns whether the states may differ.
-    pub(in crate::peer) fn differs_from(&self, other: &Self) -> bool {
-        !matches!(self.compare(other), Verdict::Same | Verdict::Incomparable)
+    pub(super) fn differs_from(&self, other: &Self) -> bool {
+        !matches!(self.compare(other), Finding::Same | Finding::Incomparable)
     }
 
-    /// Returns whether a server with this summary halts if a quorum has the other one.
-    pub(in crate::peer) fn diverges_from(&self, quorum: &Self) -> bool {
-        matches!(self.compare(quorum), Verdict::Diverged | Verdict::MachinesDiverged(_))
+    /// Returns whether a server with this summary halts at this verdict.
+    pub(super) fn diverges_from(&self, verdict: &Self) -> bool {
+        matches!(self.compare(verdict), Finding::Diverged | Finding::MachinesDiverged(_))
     }
 
     /// Returns the names of the machines whose replies differ.
-    pub(in crate::peer) fn other_replies<'a>(&'a self, other: &'a Self) -> impl Iterator<Item = &'a str> {
+    pub(super) fn other_replies<'a>(&'a self, other: &'a Self) -> impl Iterator<Item = &'a str> {
         self.pairs(other).filter(|(own, its)| own.replies != its.replies).map(|(own, _)| &*own.name)
     }
 
     /// Returns the names of the machines whose states differ only in the order of a list.
-    pub(in crate::peer) fn other_orders<'a>(&'a self, other: &'a Self) -> impl Iterator<Item = &'a str> {
+    pub(super) fn other_orders<'a>(&'a self, other: &'a Self) -> impl Iterator<Item = &'a str> {
         self.pairs(other).filter(|(own, its)| own.differs_in_order(its)).map(|(own, _)| &*own.name)
     }
 
-    /// Returns whether the quorum's summary shows that the machines have the same state in all fields that both programs have.
-    pub(super) fn is_confirmed_by(&self, quorum: &Self) -> bool {
+    /// Returns whether the verdict shows that the machines have the same state in all fields that both programs have.
+    pub(super) fn is_confirmed_by(&self, verdict: &Self) -> bool {
         let is_confirmed = |(own, its): (&MachineDigest, &MachineDigest)| {
             own.state.is_some() && own.has_state_of(its)
                 || own.fields.is_some() && its.fields.is_some() && !own.diverges_from(its)
         };
-        self.rests(quorum).is_some() && self.pairs(quorum).all(is_confirmed)
+        self.rests(verdict).is_some() && self.pairs(verdict).all(is_confirmed)
     }
 
-    pub(super) fn compare(&self, quorum: &Self) -> Verdict {
-        let Some((own, its)) = self.rests(quorum) else {
-            return match self.digest.differs_from(quorum.digest) {
-                true if self.has_parts() || quorum.has_parts() => Verdict::Suspect,
-                true => Verdict::Diverged,
-                false if self.digest == quorum.digest => Verdict::Same,
-                false => Verdict::Incomparable,
+    pub(super) fn compare(&self, verdict: &Self) -> Finding {
+        let Some((own, its)) = self.rests(verdict) else {
+            return match self.digest.differs_from(verdict.digest) {
+                true if self.has_parts() || verdict.has_parts() => Finding::Suspect,
+                true => Finding::Diverged,
+                false if self.digest == verdict.digest => Finding::Same,
+                false => Finding::Incomparable,
             };
         };
-        let proven = self.pairs(quorum).filter(|(own, its)| own.diverges_from(its));
+        let proven = self.pairs(verdict).filter(|(own, its)| own.diverges_from(its));
         let names: Vec<_> = proven.map(|(own, _)| own.name.to_string()).collect();
-        match self.pairs(quorum).find(|(own, its)| own.differs_from(its)) {
-            _ if own != its => Verdict::Diverged,
-            None => Verdict::Same,
-            Some(_) if names.is_empty() => Verdict::Suspect,
-            Some(_) => Verdict::MachinesDiverged(names),
+        match self.pairs(verdict).find(|(own, its)| own.differs_from(its)) {
+            _ if own != its => Finding::Diverged,
+            None => Finding::Same,
+            Some(_) if names.is_empty() => Finding::Suspect,
+            Some(_) => Finding::MachinesDiverged(names),
         }
     }
 

@@ -1,7 +1,5 @@
 use serde::{Deserialize, Serialize};
 
-use super::ReplicatedState;
-
 /// The version of the digest algorithm. Increment it whenever the hashed data or the way of hashing changes.
 const VERSION: u16 = 1;
 
@@ -19,8 +17,8 @@ pub(in crate::peer) struct Digest {
 }
 
 impl Digest {
-    pub(in crate::peer) fn new(state: &ReplicatedState) -> Self {
-        Self { version: VERSION, sum: state.digest() }
+    pub(in crate::peer) fn new(sum: u64) -> Self {
+        Self { version: VERSION, sum }
     }
 
     /// Returns the full digest, with this hash of the machines' states.
@@ -28,7 +26,7 @@ impl Digest {
         Self { version: self.version | FULL, sum: self.sum.wrapping_add(hash) }
     }
 
-    pub(in crate::peer) fn is_full(self) -> bool {
+    pub(super) fn is_full(self) -> bool {
         self.version & FULL != 0
     }
 

@@ -1,0 +1,170 @@
+//! Keeps a server that has started from accepting clients until a full round has verified its machines.
+//!
+//! A server rebuilds its machines from its log, with the code that it runs now. Suppose that the result is wrong, and the server
+//! halts as diverged. Its supervisor restarts it, and it computes the same wrong result. Nothing on its disk shows that, so each
+//! process waits for one verdict. Meanwhile it votes and acknowledges as usual. It can even lead, and then its status shows that it
+//! is serving, because its learners are. But it accepts no clients of its own, and is not ready.
+//!
+//! This is also the way back from a held version. While that version waits, a client of the new build may send a new command.
+//! It should have no effect yet, but it is in the log, and the old build does not understand it. So the old build *passes
+//! over* what it cannot decode. It halts unless a quorum that has executed the whole command then has the same state.
+
+use std::time::Duration;
+
+use crate::machine::{MachineError, Rules, hold_mark};
+use crate::types::{Time, Transaction, Txn, Zxid};
+
+use super::super::core::Core;
+use super::super::levels::PROGRAMS_LEVEL;
+
+/// How long a server waits for its verdict under one leader.
+pub(super) const MAX_WAIT: Duration = Duration::from_secs(60);
+
+#[derive(Debug)]
+pub(in crate::peer) enum Startup {
+    /// The server accepts no clients.
+    Waiting(Wait),
+    /// It accepts clients without a verdict, after a split or after [`MAX_WAIT`].
+    GaveUp,
+    /// It has had a verdict, or needs none.
+    Done,
+}
+
+#[derive(Debug, Default)]
+pub(in crate::peer) struct Wait {
+    /// Since when the server has had its present leader.
+    since: Option<Time>,
+    phase: Phase,
+    /// The error of the first command that was passed over, and the zxid of the last one.
+    passed_over: Option<(MachineError, Zxid)>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+enum Phase {
+    /// The server has not told its present leader that it has started.
+    #[default]
+    Joining,
+    /// It asks for a full round, or takes part in one.
+    Asking,
+    /// A full round under the present leader was split.
+    Split,
+    /// A verdict has arrived, which covers all commands that were passed over.
+    Passed,
+}
+
+impl Startup {
+    pub(super) fn new(has_machines: bool) -> Self {
+        if has_machines { Self::Waiting(Wait::default()) } else { Self::Done }
+    }
+
+    /// Ends the wait if a verdict has arrived, none is needed, or the time is up. Returns whether the wait has ended now. `level` is the
+    /// leader's feature level, or 0 if that is not known yet.
+    ///
+    /// # Errors
+    ///
+    /// Returns an error if a command was passed over, and no verdict has confirmed the state.
+    pub(super) fn try_end(
+        &mut self,
+        core: &Core,
+        level: u16,
+        is_in_full_round: bool,
+    ) -> Result<bool, MachineError> {
+        let Self::Waiting(wait) = self else { return Ok(false) };
+        let has_machines = !core.state.machines.is_empty();
+        let leader_is_too_old = (1..PROGRAMS_LEVEL).contains(&level);
+        let is_own_quorum = core.protocol.zab().quorum().is_reached(|voter| voter == core.config.server);
+        let lacks_verdict =
+            has_machines && !leader_is_too_old && !is_own_quorum && wait.phase != Phase::Passed;
+        // After a split, another round follows only if a further server joins. A leader at feature level 5 may begin none for a minute.
+        let expects_round = is_in_full_round || wait.phase != Phase::Split && level != PROGRAMS_LEVEL;
+        let limit = if expects_round { MAX_WAIT } else { core.config.timing.sync_timeout() };
+        let now = core.now.time;
+        if lacks_verdict && now.since(*wait.since.get_or_insert(now)) < limit {
+            return Ok(false);
+        }
+        if has_machines && let Some((error, _)) = &wait.passed_over {
+            return Err(error.clone());
+        }
+        *self = if lacks_verdict { Self::GaveUp } else { Self::Done };
+        Ok(true)
+    }
+
+    /// Returns whether a waiting server asks for a full round now. The first request also tells the leader that this server has
+    /// started, so only the later ones depend on `is_idle`: whether the server is in no full round, and could answer in one.
+    pub(super) fn poll_request(&mut self, is_idle: bool) -> bool {
+        let Self::Waiting(wait) = self else { return false };
+        match wait.phase {
+            Phase::Joining => {
+                wait.phase = Phase::Asking;
+                true
+            }
+            Phase::Asking => is_idle,
+            Phase::Split | Phase::Passed => false,
+        }
+    }
+
+    /// Handles the verdict of a full round at `zxid`. `is_confirmed` is whether the quorum is known to have this server's state.
+    ///
+    /// # Errors
+    ///
+    /// Returns an error if a command was passed over, and the state is not confirmed.
+    pub(super) fn handle_verdict(&mut self, zxid: Zxid, is_confirmed: bool) -> Result<(), MachineError> {
+        let Self::Waiting(wait) = self else {
+            *self = Self::Done;
+            return Ok(());
+        };
+        if !is_confirmed && let Some((error, _)) = &wait.passed_over {
+            return Err(error.clone());
+        }
+        wait.passed_over.take_if(|(_, last)| *last <= zxid);
+        if wait.passed_over.is_none() {
+            wait.phase = Phase::Passed;
+        }
+        Ok(())
+    }
+
+    pub(super) fn handle_split(&mut self) {
+        if let Self::Waiting(wait) = self
+            && wait.phase != Phase::Passed
+        {
+            wait.phase = Phase::Split;
+        }
+    }
+
+    pub(super) fn handle_leader_lost(&mut self) {
+        if let Self::Waiting(wait) = self
+            && wait.phase != Phase::Passed
+        {
+            wait.since = None;
+            wait.phase = Phase::Joining;
+        }
+    }
+
+    /// Returns the transaction to apply instead of one that has failed with `error`, if it may be passed over. In that one, the
+    /// machine drops unknown fields, and ignores a command that it cannot decode.
+    pub(in crate::peer) fn pass_over(
+        &mut self,
+        core: &Core,
+        transaction: &Transaction,
+        error: &MachineError,
+    ) -> Option<Transaction> {
+        let Self::Waiting(wait) = self else { return None };
+        let MachineError::NotUnderstood { name, zxid, .. } = error else { return None };
+        core.state.tree.lookup(&hold_mark(name, core.state.machines.version(name)?))?;
+        let mut lenient = transaction.clone();
+        let Txn::SetData { version, .. } = &mut lenient.txn else { return None };
+        *version = Rules::Lenient.to_version();
+        wait.passed_over.get_or_insert_with(|| (error.clone(), *zxid)).1 = *zxid;
+        Some(lenient)
+    }
+
+    pub(in crate::peer) const fn is_waiting(&self) -> bool {
+        matches!(self, Self::Waiting(_))
+    }
+
+    /// Returns the error of a command that was passed over, until a verdict has confirmed the state.
+    pub(in crate::peer) fn unconfirmed_error(&self) -> Option<&MachineError> {
+        let Self::Waiting(wait) = self else { return None };
+        wait.passed_over.as_ref().map(|(error, _)| error)
+    }
+}
