@@ -10,30 +10,35 @@ use super::startup::MAX_WAIT;
 use super::summary::Summary;
 
 #[derive(Debug, Default)]
-pub(in crate::peer) struct Starters {
-    /// When each of them first asked for its verdict.
-    since: BTreeMap<ServerId, Time>,
-    /// The verdict of the last full round, because a slow server sends its summary after the round has ended.
+pub(in crate::peer) struct Starters(BTreeMap<ServerId, Starter>);
+
+#[derive(Debug)]
+struct Starter {
+    /// When it first asked for its verdict.
+    since: Time,
+    /// The last full verdict that it was sent. A slow server sends its summary after that.
     verdict: Option<(Zxid, Summary)>,
 }
 
 impl Starters {
     /// Returns whether the starters that are still waiting for their verdict form this quorum.
     pub(in crate::peer) fn form(&self, now: Time, quorum: &Quorum) -> bool {
-        quorum.is_reached(|server| self.since.get(&server).is_some_and(|since| now < *since + MAX_WAIT))
+        quorum.is_reached(|server| self.0.get(&server).is_some_and(|starter| now < starter.since + MAX_WAIT))
     }
 
     pub(super) fn insert(&mut self, now: Time, server: ServerId) {
-        self.since.entry(server).or_insert(now);
+        self.0.entry(server).or_insert(Starter { since: now, verdict: None });
     }
 
     pub(super) fn retain(&mut self, keep: impl Fn(ServerId) -> bool) {
-        self.since.retain(|server, _| keep(*server));
+        self.0.retain(|server, _| keep(*server));
     }
 
     /// Handles the verdict of a full round.
     pub(super) fn handle_verdict(&mut self, round: &Round, verdict: &Summary) {
-        self.verdict = Some((round.zxid, verdict.clone()));
+        for (_, starter) in self.0.iter_mut().filter(|(server, _)| round.asked.contains(server)) {
+            starter.verdict = Some((round.zxid, verdict.clone()));
+        }
         for (server, summary) in &round.summaries {
             self.handle_summary(*server, round.zxid, summary);
         }
@@ -41,8 +46,9 @@ impl Starters {
 
     /// Records that a starter has passed, if its full summary has a verdict that does not make it halt.
     pub(super) fn handle_summary(&mut self, server: ServerId, zxid: Zxid, summary: &Summary) {
-        if self.verdict.as_ref().is_some_and(|(at, verdict)| *at == zxid && !summary.diverges_from(verdict)) {
-            self.since.remove(&server);
+        let verdict = self.0.get(&server).and_then(|starter| starter.verdict.as_ref());
+        if verdict.is_some_and(|(at, verdict)| *at == zxid && !summary.diverges_from(verdict)) {
+            self.0.remove(&server);
         }
     }
 }

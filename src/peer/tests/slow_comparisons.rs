@@ -161,7 +161,7 @@ fn diverged_observers_do_not_become_a_quorum() {
 
 #[test]
 fn healthy_observers_become_a_quorum_once_one_has_passed_or_they_give_up() {
-    for (task_times, wait) in [([3, 3, 3, 20, 10], 18), ([3, 3, 3, 100, 100], 60)] {
+    for (task_times, wait) in [([3, 3, 3, 10, 20], 12), ([3, 3, 3, 100, 100], 60)] {
         let mut cluster = promote_starting_observers(with::<Good>, task_times);
         cluster.run_for(seconds(wait));
         assert_eq!(voters(&cluster, 3), list(&[3, 4, 5]));
