@@ -93,6 +93,12 @@ struct LastingSplit {
 impl Rounds {
     /// Handles a server that has started, and waits for its verdict.
     pub(in crate::peer) fn handle_start(&mut self, now: Time, server: ServerId) {
+        // It may have skipped the last round for lack of room. In an idle ensemble, nothing else would replace that round.
+        if let Latest::Agreed(round) = &mut self.latest
+            && !round.summaries.contains_key(&server)
+        {
+            round.asked.remove(&server);
+        }
         self.urgent.insert(server);
         self.starters.insert(now, server);
     }

@@ -72,15 +72,18 @@ fn diverged_server_never_serves_although_the_voters_change_during_its_comparison
 
 #[test]
 fn starting_server_asks_again_after_it_had_no_room_for_a_third_task() {
-    let mut cluster = fleet(with::<Good>, [2, 2, 2, 2, 15]);
+    let mut cluster = fleet(with::<Good>, [2, 2, 2, 2, 20]);
+    // Neither a further server nor a write causes a round after the one that is skipped.
+    cluster.stop(sid(4));
     begin_start(&mut cluster, 5, with::<Good>);
     for _ in 0..2 {
         add(&mut cluster, 1);
+        cluster.run_for(seconds(6));
         cluster.reset_link(sid(5));
-        cluster.run_for(seconds(4));
     }
+    cluster.run_for(seconds(20));
     assert!(!has_served(&cluster, 5));
-    cluster.run_for(seconds(25));
+    cluster.run_for(seconds(15));
     assert!(has_served(&cluster, 5));
 }
 
