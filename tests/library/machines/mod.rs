@@ -2,6 +2,7 @@
 
 mod crates;
 mod processes;
+mod slow_start;
 mod unsaved;
 
 use std::net::TcpListener;
