@@ -18,8 +18,6 @@ mod guide {
     struct Shards;
     #[doc = include_str!("../docs/guide/testing-your-service.md")]
     struct TestingYourService;
-    #[doc = include_str!("../docs/guide/setup.md")]
-    struct Setup;
     #[doc = include_str!("../docs/guide/session-expiry.md")]
     struct SessionExpiry;
     #[doc = include_str!("../docs/guide/without-tokio.md")]
