@@ -66,7 +66,8 @@ def test(servers: WorkService, picture: Path | None) -> None:
     killed = addresses.index(holder["replica"])
     other = (killed + 1) % 3
     servers.kill(killed)
-    until("the job has moved", lambda: work(servers, other)["jobs"][0]["previous_term"])
+    # If the killed replica was the leader, the others report no work during the election.
+    until("the job has moved", lambda: any(job["previous_term"] for job in work(servers, other).get("jobs", [])[:1]))
     dom = browse("chromium", "--dump-dom", pages[other])
     assert_shown(dom, "jobs", "that process has exited", holder["session"])
     assert f"older release: {holder['replica']}" in dom
