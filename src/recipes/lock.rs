@@ -5,7 +5,7 @@ use crate::client::{Client, TaskKind};
 use crate::types::{PathError, SessionId, ZnodePath};
 
 use super::exclusion::{Kind, Verdict, verdict};
-use super::place::{Place, if_exists, names, wait_for_owner, within};
+use super::place::{Place, if_exists, names, wait_for_owner, with_names, within};
 use super::recheck::changed;
 use super::wait_span::WaitSpan;
 use super::{Guard, RecipeError};
@@ -131,11 +131,16 @@ impl Lock {
 
     async fn wait_in_line(&self, kind: Kind) -> Result<(Guard, Option<SessionId>), RecipeError> {
         let Self { client, path, name } = self;
-        let mut place = Place::join(client, path, kind.markers(), name).await?;
+        let (mut place, first_names) =
+            with_names(client, path, pin!(Place::join(client, path, kind.markers(), name))).await?;
+        let mut first_names = Some(first_names);
         let mut predecessor = None;
         let mut span = None;
         loop {
-            let names = names(client, path).await?;
+            let names = match first_names.take() {
+                Some(names) => names,
+                None => names(client, path).await?,
+            };
             let next = verdict(&names, place.path().name()).ok_or_else(|| place.removed())?;
             if next != Verdict::Hold {
                 if kind != Kind::Candidate {
@@ -172,8 +177,8 @@ impl Lock {
     }
 
     async fn take_if_free(&self, kind: Kind) -> Result<Option<Guard>, RecipeError> {
-        let place = Place::try_join(&self.client, &self.path, kind.markers(), &self.name).await?;
-        let names = names(&self.client, &self.path).await?;
+        let joining = pin!(Place::try_join(&self.client, &self.path, kind.markers(), &self.name));
+        let (place, names) = with_names(&self.client, &self.path, joining).await?;
         if verdict(&names, place.path().name()).ok_or_else(|| place.removed())? == Verdict::Hold {
             return Ok(Some(Guard::new(place)));
         }

@@ -4,11 +4,11 @@ use std::future::Future;
 use std::pin::pin;
 use std::time::Duration;
 
-use futures::TryStreamExt as _;
-use futures::future::{Either, select};
+use futures::future::{Either, select, try_join};
+use futures::{FutureExt as _, TryStreamExt as _};
 
 use crate::client::{Client, ClientError, Created, NodeData, OwnedNode};
-use crate::types::{CreateMode, ErrorCode, SessionId, WatchEventKind, ZnodePath, Zxid};
+use crate::types::{CreateMode, ErrorCode, Read, ReadResult, SessionId, WatchEventKind, ZnodePath, Zxid};
 
 use super::RecipeError;
 use super::recheck::changed;
@@ -26,6 +26,10 @@ const MAX_NAME_LEN: usize = 1 << 10;
 
 /// How many names of children are read at once.
 const NAMES_PER_PAGE: u32 = 10_000;
+
+/// How many names are read behind the create of a contender. The page is small because the server cannot throttle such reads, and
+/// because a longer line is read again anyway.
+const EARLY_NAMES: u32 = 64;
 
 /// The smallest number of digits that the servers append to the name of a sequential node.
 const SEQUENCE_DIGITS: usize = 10;
@@ -337,6 +341,28 @@ pub(super) async fn names(client: &Client, path: &ZnodePath) -> Result<Vec<Box<s
     // front of the caller's own node: such a node already existed before the first page was read.
     let names = client.child_pages(path, NAMES_PER_PAGE).try_collect().await;
     Ok(if_exists(names)?.unwrap_or_default())
+}
+
+/// Awaits `joining`, and returns the new place with the names of its siblings. For a short line that takes one round trip,
+/// because the read is sent behind the create.
+pub(super) async fn with_names(
+    client: &Client,
+    parent: &ZnodePath,
+    joining: impl Future<Output = Result<Place, RecipeError>>,
+) -> Result<(Place, Vec<Box<str>>), RecipeError> {
+    let first_page = client.read(Read::ChildrenPage { path: parent.into(), after: None, limit: EARLY_NAMES });
+    let (place, first_page) = try_join(joining, first_page.into_future().map(Ok)).await?;
+    let early = match first_page {
+        Ok(ReadResult::ChildrenPage { names, next: None, .. }) => names,
+        _ => Vec::new(),
+    };
+    // The page must show this node as the only one of its session. It lacks the node if the create had to wait for a session, for
+    // parents or for disk space. And another node may belong to a guard that was just dropped, because its deletion can follow the
+    // read. That node would make this contender look nested, so that it passes others.
+    let own = place.path().name();
+    let is_reliable =
+        early.iter().map(|name| &**name).filter(|name| session_in(name) == session_in(own)).eq([own]);
+    Ok((place, if is_reliable { early } else { names(client, parent).await? }))
 }
 
 /// Like [`if_exists`], but also returns `None` if this client may not read the node.

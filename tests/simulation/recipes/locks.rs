@@ -4,12 +4,12 @@ use std::time::Duration;
 use futures::future::join_all;
 
 use quorate::client::{Client, ClientError};
-use quorate::recipes::{Lock, Loss, RecipeError, contenders};
+use quorate::recipes::{Lock, Loss, RecipeError, RwLock, contenders};
 use quorate::{ErrorCode, ExpectedVersion, Refusal, SeededRng, Zxid};
-use quorate_sim::World;
+use quorate_sim::{Latency, World, WorldConfig};
 
 use super::support::{
-    FEW_SEEDS, Referee, SEEDS, assert_nothing_left, check, is_lost_within, options, take_turns,
+    FEW_SEEDS, Referee, SEEDS, assert_nothing_left, check, check_with, is_lost_within, options, take_turns,
 };
 
 #[test]
@@ -40,6 +40,22 @@ fn holders_follow_in_the_order_of_arrival_with_growing_tokens() {
         let expected: Vec<_> = waiting.iter().map(|waiting| (&*waiting.name, waiting.joined)).collect();
         assert_eq!(turns, expected);
         assert_nothing_left(&world, &client).await;
+    });
+}
+
+#[test]
+fn free_lock_takes_one_round_trip() {
+    let one_way = Duration::from_millis(100);
+    let config = WorldConfig { client_latency: Latency::fixed(one_way), ..WorldConfig::default() };
+    check_with(FEW_SEEDS, &config, async |world: World| {
+        let (client, limit) = (world.client(), 3 * one_way);
+        client.create("/lock", "").await.unwrap();
+        let lock = Lock::new(&client, "/lock").unwrap();
+        world.timeout(limit, lock.acquire()).await.unwrap().unwrap().release().await.unwrap();
+        world.timeout(limit, lock.try_acquire()).await.unwrap().unwrap().unwrap().release().await.unwrap();
+        let shared = RwLock::new(&client, "/lock").unwrap();
+        world.timeout(limit, shared.read()).await.unwrap().unwrap().release().await.unwrap();
+        world.timeout(limit, shared.write()).await.unwrap().unwrap().release().await.unwrap();
     });
 }
 

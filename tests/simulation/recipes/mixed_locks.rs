@@ -64,6 +64,21 @@ fn sessions_that_take_one_kind_or_both_exclude_each_other_and_all_finish() {
 }
 
 #[test]
+fn guard_that_was_just_dropped_does_not_let_its_session_pass_a_waiter() {
+    check(SEEDS, async |world: World| {
+        let (client, other) = (world.client(), world.client());
+        let guard = take(&client, Kind::Write).await;
+        let lock_after_drop = async {
+            world.sleep(SECOND).await;
+            drop(guard);
+            Lock::new(&client, PATH).unwrap().try_acquire().await.unwrap()
+        };
+        let (_waiter, lock) = join(take(&other, Kind::Write), lock_after_drop).await;
+        assert!(lock.is_none());
+    });
+}
+
+#[test]
 fn lock_of_a_reader_waits_for_the_other_readers() {
     check(0..1, async |world: World| {
         let client = world.client();
