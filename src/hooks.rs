@@ -273,3 +273,9 @@ pub fn encode_active_sessions(sessions: Vec<SessionId>) -> Result<Bytes, CodecEr
 pub const fn is_repair(message: &crate::zab::ZabMessage) -> bool {
     matches!(crate::zab::Purpose::of(message), crate::zab::Purpose::Repair)
 }
+
+/// Returns whether a server with this configuration applies transactions before its own disk has them.
+#[must_use]
+pub const fn answers_before_local_sync(config: &peer::PeerConfig) -> bool {
+    config.answers_before_local_sync
+}

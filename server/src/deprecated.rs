@@ -311,6 +311,7 @@ mod zoo_cfg {
                     extended_types: self.extended_types,
                     ignores_quotas: false,
                     gives_way: false,
+                    answers_before_local_sync: false,
                     audits: false,
                 },
                 tls,
@@ -332,6 +333,7 @@ mod zoo_cfg {
         match key {
             "enforceQuota" => settings.features.ignores_quotas,
             "leaderGivesWay" => settings.features.gives_way,
+            "answerBeforeLocalSync" => settings.features.answers_before_local_sync,
             "skipACL" => settings.login.skips_acls,
             "ensembleAuthName" | "ssl.ciphersuites" | "ssl.enabledProtocols" | JAAS => true,
             _ => key.starts_with("superUser") || ends.iter().any(|end| key.ends_with(end)),

@@ -277,6 +277,7 @@ impl Driver {
             };
             self.space.has_written |= matches!(input, Input::Persisted(_));
             self.feed(now, input);
+            self.backups.answer_up_to(self.peer.logged());
             any = true;
         }
         Ok(any)
@@ -308,7 +309,7 @@ impl Driver {
                     self.events.retain(|sink| !sink.is_closed());
                     self.events.push(sink);
                 }
-                Poll::Ready(Some(Command::Backup(answer))) => drop(answer.send(self.stored_state(now))),
+                Poll::Ready(Some(Command::Backup(answer))) => self.begin_backup(now, answer),
                 Poll::Ready(Some(Command::ReadState(reader, answer))) => self.read_state(now, reader, answer),
                 #[cfg(feature = "tokio-no-provider")]
                 Poll::Ready(Some(Command::VersionedStatus(answer))) => {
@@ -363,7 +364,8 @@ impl Driver {
                 monitor.output(now, &output);
             }
             match output {
-                Output::Persist { .. } | Output::SaveSnapshot(_) if self.shutdown.has_begun() => {}
+                Output::SaveSnapshot(_) if self.shutdown.has_begun() => {}
+                Output::Persist { .. } if !self.writes_log() => {}
                 Output::Persist { id, mut batch } => {
                     self.backups.restrict_purges(now.time, &mut batch);
                     self.perform(now, "writing the log", StorageTask::Write { id, batch });
@@ -402,6 +404,12 @@ impl Driver {
         }
         self.report_voters();
         Ok(self.start_machine_tasks(now) || any)
+    }
+
+    /// Returns whether further batches are written. A stopping server completes its log only if that may lack answered writes.
+    fn writes_log(&self) -> bool {
+        !self.shutdown.has_begun()
+            || self.shutdown.is_draining() && self.shared.config.peer.answers_before_local_sync
     }
 
     /// Disconnects the clients with the largest backlogs if the total of unsent bytes exceeds its limit.

@@ -1,3 +1,4 @@
+mod local_sync;
 mod log;
 mod monitor;
 mod overload;
@@ -73,7 +74,12 @@ impl World {
 
     /// Runs all tasks while two seconds pass.
     fn settle(&mut self) {
-        for _ in 0..200 {
+        self.run_for(200);
+    }
+
+    /// Runs all tasks for this many steps of 10 ms.
+    fn run_for(&mut self, steps: u32) {
+        for _ in 0..steps {
             self.pool.run_until_stalled();
             self.clock.advance(Duration::from_millis(10));
         }
@@ -81,14 +87,7 @@ impl World {
     }
 
     fn connect(&mut self) -> Connection {
-        let request = SessionRequest {
-            resume: None,
-            timeout_millis: 30_000,
-            last_seen: Zxid::ZERO,
-            identities: Vec::new(),
-            accepts_read_only: false,
-        };
-        let mut connection = self.node.open(request).unwrap();
+        let mut connection = self.node.open(session_request()).unwrap();
         self.pool.run_until_stalled();
         let first = connection.next().now_or_never();
         assert!(matches!(first, Some(Some(Delivery::Connected(_)))), "{first:?}");
@@ -103,6 +102,16 @@ impl World {
     fn end(&mut self) -> Option<Result<(), NodeError>> {
         self.pool.run_until_stalled();
         (&mut self.end).now_or_never()
+    }
+}
+
+fn session_request() -> SessionRequest {
+    SessionRequest {
+        resume: None,
+        timeout_millis: 30_000,
+        last_seen: Zxid::ZERO,
+        identities: Vec::new(),
+        accepts_read_only: false,
     }
 }
 

@@ -133,7 +133,8 @@ pub struct Limits {
     pub events_per_transaction: usize,
     /// How many recent changes are kept for clients that resume a watch. Fewer are kept if their paths or ACLs are long.
     pub remembered_changes: usize,
-    /// How many log entries are kept in memory for learners that reconnect.
+    /// How many log entries are kept in memory for learners that reconnect. A server that
+    /// [answers before its own sync](PeerConfig::set_answers_before_local_sync) is at most this far ahead of its disk.
     pub log_window: usize,
     /// The number of transactions between two snapshots. For each snapshot a server draws a random limit
     /// between 50% and 100% of this value, so that the servers do not write their snapshots at the same time. In a large
@@ -221,6 +222,7 @@ pub struct PeerConfig {
     pub(crate) enforces_quotas: bool,
     pub(crate) allows_direct_reads: bool,
     pub(crate) gives_way: bool,
+    pub(crate) answers_before_local_sync: bool,
     pub(crate) founding: FoundingPolicy,
     /// What the host has passed to `set_founds_when_all_are_new`, if it has called that.
     pub(crate) chosen_founders: Option<Founders>,
@@ -250,6 +252,7 @@ impl PeerConfig {
             enforces_quotas: true,
             allows_direct_reads: true,
             gives_way: true,
+            answers_before_local_sync: false,
             founding: FoundingPolicy::new(Founders::Nobody),
             chosen_founders: None,
             list_is_only_initial: false,
@@ -285,6 +288,20 @@ impl PeerConfig {
     /// default it does. All clients then reconnect, and keep their sessions.
     pub fn set_gives_way(&mut self, gives_way: bool) {
         self.gives_way = gives_way;
+    }
+
+    /// Sets whether this server applies and answers a write as soon as a quorum has it on disk. By default it also waits for its own
+    /// disk, so a slow disk slows all clients of this server.
+    ///
+    /// Answered writes are as durable as before, but this server's disk alone may lack the latest ones. That matters if you rescue the
+    /// ensemble from this one server without a clean stop, or restore it from a snapshot of its volume. And if this server restarts
+    /// in [read-only mode](Timing::read_only_after), it refuses clients that have seen more than it has stored.
+    ///
+    /// A [`Node`](crate::Node) completes its log before a backup and before a clean stop. If you drive a [`Peer`](super::Peer)
+    /// yourself, keep writing its batches until [`Status::logged`](super::Status::logged) has reached
+    /// [`applied`](super::Status::applied).
+    pub fn set_answers_before_local_sync(&mut self, answers: bool) {
+        self.answers_before_local_sync = answers;
     }
 
     /// Sets the host's own state machines. The host of a [`Peer`](super::Peer) must then run its

@@ -50,6 +50,9 @@ impl Core {
         let mut rng = SeededRng::new(config.seed);
         let lineage = state.as_ref().map(|state| state.lineage.clone()).unwrap_or_default();
         let mut protocol = Protocol::new(config.protocol_config(), recovered, lineage, &mut rng);
+        if config.answers_before_local_sync {
+            protocol.deliver_before_durable();
+        }
         // A storage may keep entries that were purged, and reports them again at the next start. They may need a version of a
         // machine, or a setting, that every program has dropped since. Only the entries after the snapshot are sure to work.
         if state.as_ref().is_some_and(|state| state.feature_level >= MACHINES_LEVEL) {

@@ -510,6 +510,11 @@ impl Peer {
         self.core.protocol.zab().ensemble()
     }
 
+    /// Returns the last entry of the durable log.
+    pub(crate) fn logged(&self) -> Zxid {
+        self.core.protocol.zab().durable_tip()
+    }
+
     /// Returns the zxid of the newest saved snapshot, if there is one.
     pub(crate) fn newest_snapshot(&self) -> Option<Zxid> {
         self.core.protocol.zab().newest_snapshot()

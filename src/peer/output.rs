@@ -431,7 +431,8 @@ pub struct Status {
     pub logged: Zxid,
     /// The last transaction that it knows to be committed.
     pub committed: Zxid,
-    /// The last transaction that it has applied to its tree.
+    /// The last transaction that it has applied to its tree. It can exceed `logged` if the server
+    /// [answers before its own sync](super::PeerConfig::set_answers_before_local_sync).
     pub applied: Zxid,
     /// Whether the watch events of the last applied transaction are still waiting to be sent. This happens only if
     /// their number may exceed [`Limits::events_per_transaction`](super::Limits::events_per_transaction). No client

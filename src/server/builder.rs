@@ -73,6 +73,7 @@ pub struct ServerBuilder {
     pub(super) limits: Option<Limits>,
     pub(super) machines: Machines,
     pub(super) direct_reads: Option<bool>,
+    pub(super) answers_before_local_sync: Option<bool>,
     pub(super) own_thread: Option<bool>,
     /// The host's clock and seed.
     pub(super) clock: Option<(Arc<dyn Clock>, [u8; 32])>,
@@ -122,6 +123,7 @@ impl ServerBuilder {
             limits: None,
             machines: Machines::new(),
             direct_reads: None,
+            answers_before_local_sync: None,
             own_thread: None,
             clock: None,
             stop_timeout: STOP_TIMEOUT,
@@ -390,6 +392,12 @@ impl ServerBuilder {
     /// The default is `true`.
     pub fn direct_reads(self, allowed: bool) -> Self {
         Self { direct_reads: Some(allowed), ..self }
+    }
+
+    /// Sets whether a write is answered as soon as a quorum has it on disk, so that a slow disk of this server does not slow its
+    /// clients. The default is `false`. Read about [the costs](crate::peer::PeerConfig::set_answers_before_local_sync) first.
+    pub fn answer_before_local_sync(self, enabled: bool) -> Self {
+        Self { answers_before_local_sync: Some(enabled), ..self }
     }
 
     /// Sets whether the server runs on a dedicated thread, so that a busy application does not cause leader elections.

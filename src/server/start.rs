@@ -366,6 +366,10 @@ impl Start {
             config.peer.set_machines(self.settings.machines.clone());
         }
         self.settings.direct_reads.into_iter().for_each(|allowed| config.peer.set_direct_reads(allowed));
+        self.settings
+            .answers_before_local_sync
+            .into_iter()
+            .for_each(|enabled| config.peer.set_answers_before_local_sync(enabled));
         config.peer.machines.keeps_second_copies |= self.settings.machines.keeps_second_copies;
         config.peer.machines.is_simulated = !self.base.has_threads();
         config.peer.founding.waits_for_sync |= self.settings.waits_for_sync;

@@ -16,6 +16,8 @@ pub(crate) struct FaultyStorage {
     pub(crate) broken: Arc<AtomicBool>,
     /// A write that starts while this is set never finishes.
     pub(crate) hung: Arc<AtomicBool>,
+    /// Writes wait while this is locked.
+    pub(crate) gate: Arc<futures::lock::Mutex<()>>,
     /// No snapshot can be saved while this is set.
     pub(crate) lacks_descriptors: Arc<AtomicBool>,
 }
@@ -35,6 +37,7 @@ impl Storage for FaultyStorage {
         if self.hung.load(Ordering::Relaxed) {
             return std::future::pending().await;
         }
+        drop(self.gate.lock().await);
         if self.broken.load(Ordering::Relaxed) { Err(disk_full()) } else { self.store.write(batch).await }
     }
 

@@ -43,6 +43,8 @@ pub(super) struct Core {
     pub(super) lost: Option<Undelivered>,
     /// The conflict that ended this server's role. `SteppedDown` reports it once the write with this ticket is durable.
     pending_conflict: Option<(Ticket, Conflict)>,
+    /// A delivered entry that the stored commit point must cover as soon as that entry is durable.
+    owed_commit_point: Option<Zxid>,
     last_link: LinkId,
     /// How many bytes may still be delivered in this step.
     delivery_budget: usize,
@@ -83,6 +85,7 @@ impl Core {
             patience: Patience::default(),
             lost: None,
             pending_conflict: None,
+            owed_commit_point: None,
             last_link: LinkId { incarnation, number: 0 },
             delivery_budget: DELIVERY_BUDGET,
         }
@@ -121,6 +124,12 @@ impl Core {
         if committed > self.writes.last_commit_point() {
             self.issue(LogOp::Committed(committed));
         }
+    }
+
+    /// Requests a durable write of a commit point that covers all delivered entries: now, or else once they are durable.
+    pub(super) fn persist_delivered(&mut self) {
+        self.persist_committed();
+        self.owed_commit_point = Some(self.history.delivered()).filter(|zxid| *zxid > self.history.durable());
     }
 
     fn issue(&mut self, op: LogOp) -> Ticket {
@@ -198,6 +207,9 @@ impl Core {
         self.writes.mark_durable(self.now, ticket, &mut self.history);
         let durable = self.writes.last_durable();
         self.stable.mark_durable(durable);
+        if self.owed_commit_point.take_if(|zxid| *zxid <= self.history.durable()).is_some() {
+            self.persist_committed();
+        }
         if let Some((_, conflict)) = self.pending_conflict.take_if(|(write, _)| *write <= durable) {
             self.outputs.push_back(ZabOutput::SteppedDown { reason: StepDownReason::Conflict(conflict) });
         }

@@ -7,7 +7,7 @@ use crate::types::{Epoch, Lineage, LogEntry, Recovered, Zxid};
 /// The latest entries are kept in memory, in the *window*: all undelivered entries, plus some delivered entries for
 /// learners that lag. For older entries, only the zxids are kept, as one [`Run`] for each epoch.
 ///
-/// Invariants: `base <= delivered <= committed`; the entries have no gap; delivered entries are durable and committed.
+/// Invariants: `base <= delivered <= committed`; the entries have no gap; entries leave the window only once they are durable.
 #[derive(Clone, Hash, Debug)]
 pub(super) struct History {
     /// The entries after `base`.
@@ -29,7 +29,8 @@ pub(super) struct History {
     withheld: Zxid,
     durable: Zxid,
     committed: Zxid,
-    /// How many entries of the window are durable and committed.
+    delivery: DeliverWhen,
+    /// How many entries of the window may be delivered, including those that are.
     deliverable: usize,
     /// How many entries of the window are delivered.
     delivered: usize,
@@ -41,6 +42,15 @@ pub(super) struct History {
     submitted: usize,
     /// How many delivered entries the window may keep.
     limit: usize,
+}
+
+/// When a committed entry is delivered.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+enum DeliverWhen {
+    /// Once it is durable on this server too.
+    Durable,
+    /// At once. It stays in the window until it is durable, so the window's limits bound the lead over the disk.
+    Committed,
 }
 
 /// A contiguous range of entries in one epoch, given by their first and last zxid counters.
@@ -90,6 +100,7 @@ impl History {
             withheld: Zxid::ZERO,
             durable: base,
             committed: base,
+            delivery: DeliverWhen::Durable,
             deliverable: 0,
             delivered: 0,
             size: 0,
@@ -228,6 +239,7 @@ impl History {
         if zxid > self.durable {
             self.durable = zxid;
             self.update_deliverable();
+            self.trim();
         }
     }
 
@@ -244,24 +256,27 @@ impl History {
         true
     }
 
-    /// Returns the next entry that is durable and committed, and marks it as delivered.
+    /// From now on, delivers committed entries before they are durable on this server.
+    pub(super) const fn deliver_before_durable(&mut self) {
+        self.delivery = DeliverWhen::Committed;
+    }
+
+    /// Returns the next entry that is ready, and marks it as delivered.
     #[inline]
     pub(super) fn deliver(&mut self) -> Option<LogEntry> {
-        if self.delivered >= self.deliverable {
+        if !self.has_deliverable() {
             return None;
         }
         let entry = self.window.get(self.delivered).cloned()?;
         self.delivered += 1;
         self.delivered_size += entry_size(&entry);
-        while self.delivered > self.limit || (self.delivered_size > MAX_WINDOW_BYTES && self.delivered > 0) {
-            self.forget_first();
-        }
+        self.trim();
         Some(entry)
     }
 
     /// Returns whether an entry is ready to be delivered.
     pub(super) const fn has_deliverable(&self) -> bool {
-        self.delivered < self.deliverable
+        self.delivered < self.deliverable && !self.is_overfull()
     }
 
     /// Returns how many entries are ready to be delivered.
@@ -413,9 +428,26 @@ impl History {
 
     /// Updates how many entries may be delivered.
     fn update_deliverable(&mut self) {
-        let up_to = self.durable.min(self.committed);
+        // A leader's snapshot and the first entry of an epoch always wait for the disk. So the lead never spans a change of the history.
+        let may_lead = self.delivery == DeliverWhen::Committed
+            && self.base <= self.durable
+            && self.durable.epoch() == self.committed.epoch();
+        let up_to = if may_lead { self.committed } else { self.durable.min(self.committed) };
         if let Some(offset) = self.offset(up_to) {
             self.deliverable = offset.max(self.delivered);
+        }
+    }
+
+    /// Returns whether the window has more delivered entries than it may keep.
+    const fn is_overfull(&self) -> bool {
+        self.delivered > self.limit || (self.delivered_size > MAX_WINDOW_BYTES && self.delivered > 0)
+    }
+
+    /// Drops delivered entries that exceed the window's limits, as far as they are durable.
+    #[inline]
+    fn trim(&mut self) {
+        while self.is_overfull() && self.base < self.durable {
+            self.forget_first();
         }
     }
 

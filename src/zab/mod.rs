@@ -290,7 +290,7 @@ impl Zab {
 
     /// Makes the commit point durable. After a restart, all entries delivered so far are then known to be committed.
     pub fn persist_committed(&mut self) {
-        self.core.persist_committed();
+        self.core.persist_delivered();
     }
 
     /// Replaces the members. A leader refuses learners that are no longer members.
@@ -746,6 +746,12 @@ impl Zab {
         if let RoleState::Leader(leader) = &mut self.role {
             leader.hold_requests(hold);
         }
+    }
+
+    /// From now on, delivers committed entries without waiting for this server's disk. The caller must save no state beyond the
+    /// [durable tip](Self::durable_tip).
+    pub(crate) const fn deliver_before_durable(&mut self) {
+        self.core.history.deliver_before_durable();
     }
 
     /// Pauses deliveries while `hold` is true. A role is not established before its history is delivered.

@@ -17,6 +17,7 @@ const IMPLEMENTED: &[(&str, &str)] = &[
     ("admin.serverPort", "8080"),
     ("admin.users", "ann:xQJmxLMiHGwaqBvst5y6rkB6HQs="),
     ("allowSaslFailedClients", "true"),
+    ("answerBeforeLocalSync", "true"),
     ("audit.enable", "true"),
     ("authProvider.", "org.apache.zookeeper.server.auth.SASLAuthenticationProvider"),
     ("autopurge.purgeInterval", "1"),

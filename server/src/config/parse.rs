@@ -345,6 +345,7 @@ fn features(settings: &mut Settings) -> FeatureSettings {
         extended_types: settings.flag("extendedTypesEnabled").unwrap_or(false),
         audits: settings.enabled("audit.enable").is_some(),
         gives_way: settings.flag("leaderGivesWay").unwrap_or(false),
+        answers_before_local_sync: settings.flag("answerBeforeLocalSync").unwrap_or(false),
         ignores_quotas: settings.flag("enforceQuota") == Some(false),
     }
 }

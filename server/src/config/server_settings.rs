@@ -91,6 +91,8 @@ pub(crate) struct FeatureSettings {
     pub(crate) ignores_quotas: bool,
     /// `leaderGivesWay`: whether a leader hands over to a voter with clearly better links.
     pub(crate) gives_way: bool,
+    /// `answerBeforeLocalSync`: whether a write is answered without waiting for this server's own disk.
+    pub(crate) answers_before_local_sync: bool,
     /// `audit.enable`.
     pub(crate) audits: bool,
 }

@@ -36,6 +36,10 @@ impl Protocol {
     pub(crate) fn hold_deliveries(&mut self, hold: bool) {
         self.zab.hold_deliveries(hold);
     }
+
+    pub(crate) const fn deliver_before_durable(&mut self) {
+        self.zab.deliver_before_durable();
+    }
 }
 
 /// Requests and replies.

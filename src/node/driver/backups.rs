@@ -26,7 +26,11 @@ const FULL_SPEED_AFTER: Duration = Duration::from_secs(10 * 60);
 
 /// The running backups. The storage must keep the data that they still read.
 #[derive(Default)]
-pub(super) struct Backups(Vec<RunningBackup>);
+pub(super) struct Backups {
+    running: Vec<RunningBackup>,
+    /// The backups that cannot be read yet, because the state that they have captured is ahead of the durable log.
+    waiting: Vec<(StoredState, oneshot::Sender<Option<StoredState>>)>,
+}
 
 struct RunningBackup {
     /// The zxid of the snapshot that is being read, or zero if there is no snapshot.
@@ -40,8 +44,16 @@ impl Backups {
     /// Keeps the snapshot at `from` and all entries after it until the returned value is dropped.
     fn begin(&mut self, now: Time, from: Zxid) -> Arc<()> {
         let reader = Arc::new(());
-        self.0.push(RunningBackup { from, started: now, reader: Arc::downgrade(&reader) });
+        self.running.push(RunningBackup { from, started: now, reader: Arc::downgrade(&reader) });
         reader
+    }
+
+    /// Lets the waiting backups begin whose states are durable, now that the log is durable up to `logged`.
+    pub(super) fn answer_up_to(&mut self, logged: Zxid) {
+        for (state, answer) in self.waiting.extract_if(.., |(state, _)| state.status.applied <= logged) {
+            // Fails only if the backup was abandoned.
+            drop(answer.send(Some(state)));
+        }
     }
 
     /// Returns how long a backup may pause after a read.
@@ -49,14 +61,14 @@ impl Backups {
         let is_late = |backup: &RunningBackup| {
             backup.reader.strong_count() > 0 && now.since(backup.started) >= FULL_SPEED_AFTER
         };
-        if self.0.iter().any(is_late) { Duration::ZERO } else { LONGEST_PAUSE }
+        if self.running.iter().any(is_late) { Duration::ZERO } else { LONGEST_PAUSE }
     }
 
     /// Lowers the zxid of each purge in `batch`, so that the storage keeps the data still needed by running backups. The peer
     /// is not notified, so the storage may keep more than the peer assumes.
     pub(super) fn restrict_purges(&mut self, now: Time, batch: &mut WriteBatch) {
-        self.0.retain(|backup| backup.reader.strong_count() > 0 && now.since(backup.started) < MAX_AGE);
-        let Some(oldest) = self.0.iter().map(|backup| backup.from).min() else { return };
+        self.running.retain(|backup| backup.reader.strong_count() > 0 && now.since(backup.started) < MAX_AGE);
+        let Some(oldest) = self.running.iter().map(|backup| backup.from).min() else { return };
         for op in &mut batch.ops {
             if let LogOp::PurgeUpTo(zxid) = op {
                 *zxid = oldest.min(*zxid);
@@ -66,8 +78,14 @@ impl Backups {
 }
 
 impl Driver {
-    /// Returns the stored state, for a backup. Returns `None` if this server is not serving clients.
-    pub(super) fn stored_state(&mut self, now: Now) -> Option<StoredState> {
+    /// Captures the state for a backup, and answers once the storage has all of it. Answers `None` if this server is not serving clients.
+    pub(super) fn begin_backup(&mut self, now: Now, answer: oneshot::Sender<Option<StoredState>>) {
+        let Some(state) = self.stored_state(now) else { return drop(answer.send(None)) };
+        self.backups.waiting.push((state, answer));
+        self.backups.answer_up_to(self.peer.logged());
+    }
+
+    fn stored_state(&mut self, now: Now) -> Option<StoredState> {
         let status = self.peer.status(now);
         let ensemble = self.peer.ensemble().filter(|_| status.serving)?;
         let snapshot = self.peer.newest_snapshot();

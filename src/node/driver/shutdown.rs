@@ -64,4 +64,9 @@ impl Shutdown {
     pub(super) fn has_begun(&self) -> bool {
         self.phase != Phase::Running
     }
+
+    /// Returns whether the shutdown has begun, and the storage is still open.
+    pub(super) fn is_draining(&self) -> bool {
+        self.phase == Phase::Draining
+    }
 }

@@ -71,8 +71,10 @@ impl Clients {
         }
         load.transactions += 1;
         load.took += load.busy_at.map_or(Duration::ZERO, |last| core.now.time.since(last));
-        load.busy_at = (core.protocol.zab().committed().min(core.protocol.zab().durable_tip()) > applied)
-            .then_some(core.now.time);
+        let waits_for_disk =
+            core.protocol.zab().durable_tip() <= applied && !core.config.answers_before_local_sync;
+        load.busy_at =
+            (core.protocol.zab().committed() > applied && !waits_for_disk).then_some(core.now.time);
         let limit = core.config.limits.events_per_transaction;
         if load.total <= limit || load.took < GRACE {
             return;

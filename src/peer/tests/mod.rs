@@ -13,6 +13,7 @@ mod founding;
 mod guests;
 mod inspect;
 mod lag;
+mod local_sync;
 mod machines;
 mod member_requests;
 mod members;
