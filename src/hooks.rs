@@ -279,3 +279,9 @@ pub const fn is_repair(message: &crate::zab::ZabMessage) -> bool {
 pub const fn answers_before_local_sync(config: &peer::PeerConfig) -> bool {
     config.answers_before_local_sync
 }
+
+/// Returns whether a server with this configuration keeps its clients through an election.
+#[must_use]
+pub const fn keeps_clients_during_election(config: &peer::PeerConfig) -> bool {
+    config.keeps_clients
+}

@@ -222,6 +222,7 @@ pub struct PeerConfig {
     pub(crate) enforces_quotas: bool,
     pub(crate) allows_direct_reads: bool,
     pub(crate) gives_way: bool,
+    pub(crate) keeps_clients: bool,
     pub(crate) answers_before_local_sync: bool,
     pub(crate) founding: FoundingPolicy,
     /// What the host has passed to `set_founds_when_all_are_new`, if it has called that.
@@ -252,6 +253,7 @@ impl PeerConfig {
             enforces_quotas: true,
             allows_direct_reads: true,
             gives_way: true,
+            keeps_clients: false,
             answers_before_local_sync: false,
             founding: FoundingPolicy::new(Founders::Nobody),
             chosen_founders: None,
@@ -285,9 +287,22 @@ impl PeerConfig {
     }
 
     /// Sets whether this server, while it leads, hands over to a voter that reaches more members, or reaches a quorum much faster. By
-    /// default it does. All clients then reconnect, and keep their sessions.
+    /// default it does. All clients then reconnect, unless they are [kept](Self::set_keeps_clients_during_election). Their sessions continue.
     pub fn set_gives_way(&mut self, gives_way: bool) {
         self.gives_way = gives_way;
+    }
+
+    /// Sets whether this server's clients stay connected while the ensemble replaces its leader, and when this server is promoted or
+    /// demoted. By default they are disconnected, as in ZooKeeper. Use the same setting on all servers: it takes effect only if the old
+    /// and the new leader have it too.
+    ///
+    /// During the election, a client's writes, syncs and heartbeats wait, and so do the requests behind them. Each write is executed
+    /// once and in order, and watches miss no event. A client is disconnected after all if the election takes longer than a
+    /// [tick](Timing::tick), if its session is about to expire, or if this server cannot tell what has become of its requests.
+    ///
+    /// With this setting, each reconnect of a client adds a small entry to the log.
+    pub fn set_keeps_clients_during_election(&mut self, keeps: bool) {
+        self.keeps_clients = keeps;
     }
 
     /// Sets whether this server applies and answers a write as soon as a quorum has it on disk. By default it also waits for its own

@@ -95,7 +95,7 @@ impl Peer {
     }
 
     /// Returns whether a delivered transaction is held, or its watch events are pending.
-    fn has_unfinished(&self) -> bool {
+    pub(super) fn has_unfinished(&self) -> bool {
         self.replica.apply_queue.has_held() || self.clients.has_pending_events()
     }
 

@@ -9,11 +9,13 @@ use crate::zab::Confirmation;
 use super::comparison::Scope;
 use super::leader::ConfirmedReply;
 use super::leader_messages::{DeferredReply, HeartbeatAck, LeaderReply, LeaderRequest, UrgentReply};
+use super::levels::LOGS_RESUMPTIONS;
 use super::members::may_change_members;
 use super::{CloseReason, Connected, Peer};
 
 impl Peer {
-    /// Sends a request of a client to the leader. If there is no leader, closes the client.
+    /// Sends a request of a client to the leader. If there is no leader, closes the client, unless it may be
+    /// [kept](super::interregnum). Then the request counts as lost with the leader.
     pub(super) fn forward(&mut self, client: ClientId, request: LeaderRequest) {
         // A client without permission must not make the leader decode and check a long list of members.
         if let LeaderRequest::ChangeMembers { number, caller, .. } = &request
@@ -23,7 +25,10 @@ impl Peer {
         {
             return self.clients.deny_write(&mut self.core, client, *number, ErrorCode::NoAuth);
         }
-        if !self.send_to_leader(request) {
+        if self.core.config.keeps_clients {
+            self.clients.record_forwarding(client, &request);
+        }
+        if !self.is_losing_leader() && !self.send_to_leader(request) {
             self.clients.close(&mut self.core, client, CloseReason::NotServing);
         }
     }
@@ -38,6 +43,9 @@ impl Peer {
     /// Asks the leader for a read index (the zxid to apply before a sync or a linearizable read) if any client waits
     /// for one. Closes those clients if the request cannot be sent.
     pub(super) fn request_read_index(&mut self) {
+        if self.interregnum.is_some() || self.is_losing_leader() {
+            return;
+        }
         let Some(token) = self.clients.take_read_index_token() else { return };
         if !self.send_to_leader(LeaderRequest::ReadIndex { token }) {
             for (client, _) in self.clients.take_confirmed(token) {
@@ -157,6 +165,7 @@ impl Peer {
     /// Takes a snapshot soon if the log is about to fill the disk, or has filled it. `free` is in bytes.
     pub(crate) fn handle_free_space(&mut self, now: Now, free: Option<u64>) {
         self.core.now = now;
+        self.close_overdue_clients();
         if !self.halted && self.replica.make_space(&self.core, free) {
             self.request_full_round();
         }
@@ -208,7 +217,7 @@ impl Peer {
     pub(super) fn handle_leader_replies(&mut self) -> bool {
         let mut any = false;
         while !self.clients.has_pending_events()
-            && let Some(DeferredReply { reply, .. }) =
+            && let Some(reply) =
                 pop_front_if(&mut self.leader_replies, |reply| reply.after <= self.core.state.applied)
         {
             self.handle_leader_reply(reply);
@@ -217,7 +226,7 @@ impl Peer {
         any
     }
 
-    fn handle_leader_reply(&mut self, reply: LeaderReply) {
+    fn handle_leader_reply(&mut self, DeferredReply { after, reply }: DeferredReply) {
         let core = &mut self.core;
         match reply {
             LeaderReply::Resumed { client, session, password, timeout_millis } => {
@@ -225,6 +234,10 @@ impl Peer {
                 if core.state.sessions.get(session).is_some_and(|known| !known.is_closing()) {
                     let connected = Connected { client, session, password, timeout_millis, resumed: true };
                     self.clients.attach(core, connected);
+                    // If this reply comes later than the entry of its resumption, the entries since may include a newer one.
+                    if after < core.state.applied {
+                        self.clients.doubt(client);
+                    }
                 } else {
                     self.clients.refuse_connect(core, client, CloseReason::Expired);
                 }
@@ -247,7 +260,8 @@ impl Peer {
                 self.release_requests(client);
             }
             LeaderReply::Supports { level } => {
-                core.leader_level = level.min(core.config.levels.highest);
+                core.leader_level = (level & !LOGS_RESUMPTIONS).min(core.config.levels.highest);
+                self.handle_announcement(level & LOGS_RESUMPTIONS != 0);
                 let summary = self.answers.summary.take();
                 self.continue_startup();
                 // The statement of its program allows a promotion, so the leader must know by then that this server has started.

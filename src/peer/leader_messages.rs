@@ -223,7 +223,8 @@ pub(super) enum LeaderReply {
     SendDigest { zxid: Zxid },
     /// The digest that a quorum has at this zxid.
     QuorumDigest { zxid: Zxid, digest: Digest },
-    /// The highest feature level that the leader supports. It arrives before the server has its first client.
+    /// The highest feature level that the leader supports, possibly with [`LOGS_RESUMPTIONS`](super::levels::LOGS_RESUMPTIONS). It
+    /// arrives before the server has its first client.
     Supports { level: u16 },
     /// Like `SendDigest`, for a digest that includes the whole state of each machine.
     SendFullDigest { zxid: Zxid },

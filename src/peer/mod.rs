@@ -22,6 +22,7 @@
 // | `mod` | the methods that the host calls |
 // | `protocol` | messages, and the outputs of the election and of ZAB |
 // | `serving` | what a server does while it has a leader; which requests it has capacity for |
+// | `interregnum`, `resumption` | how clients stay connected between two leaders |
 // | `lag` | whether a learner is too far behind to serve, or cannot write |
 // | `leader_link`, `leader_messages` | requests to the leader, and its replies |
 // | `levels` | what each feature level has added |
@@ -38,6 +39,7 @@ mod cost;
 mod deliver;
 mod input;
 mod inspect;
+mod interregnum;
 mod lag;
 mod leader;
 mod leader_link;
@@ -50,6 +52,7 @@ mod not_serving;
 mod output;
 mod protocol;
 mod replica;
+mod resumption;
 mod serving;
 #[cfg(test)]
 mod tests;
@@ -71,6 +74,7 @@ use crate::types::{ClientId, EnsembleId, LogEntry, LogOp, Now, Recovered, Server
 use self::core::Core;
 use answers::OpenAnswers;
 use clients::Clients;
+use interregnum::{Interregnum, Reign};
 use lag::Lag;
 use leader::Leader;
 use leader_messages::DeferredReply;
@@ -123,6 +127,10 @@ pub struct Peer {
     /// When `tick` runs next, which it does twice per `Timing::tick`. `None` while this server does not serve clients.
     next_tick: Option<Time>,
     lag: Lag,
+    /// Present while this server serves.
+    reign: Option<Reign>,
+    /// Present while clients are kept through an election.
+    interregnum: Option<Interregnum>,
     attempts: not_serving::Attempts,
     replica: Replica,
     clients: Clients,
@@ -193,6 +201,8 @@ impl Peer {
             halted: false,
             next_tick: None,
             lag: Lag::default(),
+            reign: None,
+            interregnum: None,
             replica: Replica::new(&core, replay_to),
             clients: Clients::new(&mut core),
             leader: None,
@@ -225,8 +235,7 @@ impl Peer {
 impl Peer {
     /// Handles an input. Call [`poll_output`](Self::poll_output) to get the resulting outputs.
     pub fn handle_input(&mut self, now: Now, input: Input) {
-        self.core.now = now;
-        self.replica.apply_queue.begin_step();
+        self.begin_step(now);
         if self.halted {
             return;
         }
@@ -275,8 +284,7 @@ impl Peer {
 
     /// Does the work that is due at `now`, and continues deferred work. Calling it too early is harmless.
     pub fn handle_timeout(&mut self, now: Now) {
-        self.core.now = now;
-        self.replica.apply_queue.begin_step();
+        self.begin_step(now);
         if self.halted {
             return;
         }
@@ -290,6 +298,13 @@ impl Peer {
             self.tick();
         }
         self.clients.continue_deferred(&mut self.core);
+    }
+
+    #[inline]
+    fn begin_step(&mut self, now: Now) {
+        self.core.now = now;
+        self.replica.apply_queue.begin_step();
+        self.close_overdue_clients();
     }
 
     /// Returns the next output for the host to carry out. Call it until it returns `None`. Several `handle_` calls may
@@ -326,8 +341,7 @@ impl Peer {
 
     /// Handles the result of a task, like an input.
     pub fn handle_machine_task(&mut self, now: Now, done: MachineTaskDone) {
-        self.core.now = now;
-        self.replica.apply_queue.begin_step();
+        self.begin_step(now);
         match done.result {
             _ if self.halted => {}
             TaskResult::Cloned(next, times) => {
@@ -359,6 +373,7 @@ impl Peer {
         let due = [
             self.core.protocol.poll_timeout(),
             self.next_tick,
+            self.interregnum.as_ref().and_then(Interregnum::next_deadline),
             expiry,
             self.replica.apply_queue.next_step(),
             self.clients.deferred_work_due(),

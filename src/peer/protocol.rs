@@ -87,6 +87,7 @@ impl Peer {
                 // A reply can refer to the current state, so it must not wait behind the next delivery.
                 self.handle_leader_replies();
             }
+            idle &= !self.release_kept_clients();
             idle &= !self.send_answers(false);
             // Held transactions are applied last, because the other servers do not wait for them.
             idle &= !self.apply_some_held();
@@ -114,6 +115,9 @@ impl Peer {
         self.core.protocol.hold_requests(is_full);
         // Entries that cannot be applied now stay in ZAB, where flow control limits their number.
         self.core.protocol.hold_deliveries(self.replica.is_cloning());
+        if self.must_apply_first() {
+            return None;
+        }
         self.core.protocol.poll_zab(!self.clients.has_pending_events())
     }
 
@@ -125,7 +129,7 @@ impl Peer {
         let Some(reason) = is_settled.then(|| self.core.protocol.hand_over_if_due(now)).flatten() else {
             return false;
         };
-        self.stop_serving();
+        self.lose_leader();
         self.call_protocol(|protocol, now, notices| protocol.find_leader(now.time, reason, notices));
         true
     }
@@ -148,8 +152,10 @@ impl Peer {
                     self.replica.forget_transfer();
                 }
                 Notice::RoleChanged { role, leader, reason } => {
-                    if role != Role::Looking {
-                        // Only clients with read-only sessions are left. They can now open regular ones.
+                    let keeps =
+                        self.interregnum.is_some() || core.config.keeps_clients && core.protocol.is_serving();
+                    if role != Role::Looking && !keeps {
+                        // Clients with read-only sessions can now open regular ones. A promotion or a demotion disconnects all clients.
                         self.clients.close_all(core);
                     }
                     core.event(PeerEvent::RoleChanged { role, leader, reason });
@@ -180,7 +186,10 @@ impl Peer {
                     self.compare_states();
                 }
             }
-            ZabOutput::SaveChunk(chunk) => self.replica.receive_snapshot(&mut self.core, chunk),
+            ZabOutput::SaveChunk(chunk) => {
+                self.close_kept_clients();
+                self.replica.receive_snapshot(&mut self.core, chunk);
+            }
             ZabOutput::Forwarded { from, payload } => {
                 match codec::decode_shared::<LeaderRequest>(payload) {
                     Ok(request) => self.handle_leader_request(from, request),
@@ -218,7 +227,7 @@ impl Peer {
                 }
             }
             ZabOutput::Synced { epoch } => self.serve(epoch),
-            ZabOutput::LinkLost => self.stop_serving(),
+            ZabOutput::LinkLost => self.lose_leader(),
             ZabOutput::Confirmed(confirmation) => self.handle_confirmation(confirmation),
             ZabOutput::SteppedDown { reason } => self.handle_step_down(reason),
             ZabOutput::Event(event) => self.handle_zab_event(event),
@@ -238,6 +247,9 @@ impl Peer {
             self.core.event(PeerEvent::DiskHangs);
         }
         self.finish_serving();
+        if reason == StepDownReason::DiskHangs {
+            self.close_kept_clients();
+        }
         self.call_protocol(|protocol, now, notices| protocol.find_leader(now.time, reason, notices));
     }
 
@@ -250,7 +262,7 @@ impl Peer {
             self.handle_zab_output(delivery);
         }
         self.apply_some_held();
-        self.stop_serving();
+        self.lose_leader();
     }
 
     fn handle_zab_event(&mut self, event: ZabEvent) {

@@ -82,6 +82,7 @@ impl Peer {
     }
 
     pub(super) fn serve(&mut self, epoch: Epoch) {
+        self.begin_reign(epoch);
         self.replica.forget_transfer();
         self.attempts.record_progress();
         if !self.is_serving() {
@@ -107,9 +108,16 @@ impl Peer {
         }
     }
 
-    /// Disconnects all clients, because answers cannot be guaranteed without a leader.
+    /// Stops serving, and disconnects all clients, including the kept ones.
     pub(super) fn stop_serving(&mut self) {
-        self.next_tick = None;
+        self.interregnum = None;
+        self.forget_leader();
+        self.close_clients();
+    }
+
+    /// Drops everything that this server has only while it serves, except its clients.
+    pub(super) fn forget_leader(&mut self) {
+        (self.next_tick, self.reign) = (None, None);
         if self.core.protocol.end_serving() && !self.lag.is_unfit() && !self.awaits_verdict_as_learner() {
             self.core.event(PeerEvent::NotServing);
         }
@@ -118,6 +126,9 @@ impl Peer {
         self.core.leader_level = 0;
         self.leader_replies.clear();
         self.replica.handle_leader_lost(&mut self.core);
+    }
+
+    pub(super) fn close_clients(&mut self) {
         self.clients.close_all(&mut self.core);
         // Apply the committed transactions that were held back for clients. Those clients are gone now, and all further
         // work needs the up-to-date state.
@@ -192,6 +203,10 @@ impl Peer {
     /// clients. Without this backpressure, their writes would be refused with `Throttled`.
     #[must_use]
     pub fn accepts_writes(&self) -> bool {
+        self.interregnum.is_none() && self.has_capacity_for_writes()
+    }
+
+    pub(super) fn has_capacity_for_writes(&self) -> bool {
         match &self.leader {
             Some(leader) => {
                 self.core.protocol.zab().next_zxid().is_some() && leader.has_capacity(&self.core, true)

@@ -74,6 +74,7 @@ pub struct ServerBuilder {
     pub(super) machines: Machines,
     pub(super) direct_reads: Option<bool>,
     pub(super) answers_before_local_sync: Option<bool>,
+    pub(super) keeps_clients: Option<bool>,
     pub(super) own_thread: Option<bool>,
     /// The host's clock and seed.
     pub(super) clock: Option<(Arc<dyn Clock>, [u8; 32])>,
@@ -124,6 +125,7 @@ impl ServerBuilder {
             machines: Machines::new(),
             direct_reads: None,
             answers_before_local_sync: None,
+            keeps_clients: None,
             own_thread: None,
             clock: None,
             stop_timeout: STOP_TIMEOUT,
@@ -398,6 +400,12 @@ impl ServerBuilder {
     /// clients. The default is `false`. Read about [the costs](crate::peer::PeerConfig::set_answers_before_local_sync) first.
     pub fn answer_before_local_sync(self, enabled: bool) -> Self {
         Self { answers_before_local_sync: Some(enabled), ..self }
+    }
+
+    /// Sets whether this server's clients [stay connected](crate::peer::PeerConfig::set_keeps_clients_during_election) while the
+    /// ensemble replaces its leader. The default is `false`. Use the same setting on all servers.
+    pub fn keep_clients_during_election(self, enabled: bool) -> Self {
+        Self { keeps_clients: Some(enabled), ..self }
     }
 
     /// Sets whether the server runs on a dedicated thread, so that a busy application does not cause leader elections.

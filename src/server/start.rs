@@ -370,6 +370,10 @@ impl Start {
             .answers_before_local_sync
             .into_iter()
             .for_each(|enabled| config.peer.set_answers_before_local_sync(enabled));
+        self.settings
+            .keeps_clients
+            .into_iter()
+            .for_each(|enabled| config.peer.set_keeps_clients_during_election(enabled));
         config.peer.machines.keeps_second_copies |= self.settings.machines.keeps_second_copies;
         config.peer.machines.is_simulated = !self.base.has_threads();
         config.peer.founding.waits_for_sync |= self.settings.waits_for_sync;

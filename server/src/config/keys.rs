@@ -47,6 +47,7 @@ const IMPLEMENTED: &[(&str, &str)] = &[
     ("initLimit", "10"),
     ("java.security.auth.login.config", "/etc/quorate/jaas.conf"),
     ("jute.maxbuffer", "1048575"),
+    ("keepClientsDuringElection", "true"),
     ("kerberos.removeHostFromPrincipal", "true"),
     ("kerberos.removeRealmFromPrincipal", "true"),
     ("leaderGivesWay", "true"),

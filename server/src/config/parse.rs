@@ -346,6 +346,7 @@ fn features(settings: &mut Settings) -> FeatureSettings {
         audits: settings.enabled("audit.enable").is_some(),
         gives_way: settings.flag("leaderGivesWay").unwrap_or(false),
         answers_before_local_sync: settings.flag("answerBeforeLocalSync").unwrap_or(false),
+        keeps_clients: settings.flag("keepClientsDuringElection").unwrap_or(false),
         ignores_quotas: settings.flag("enforceQuota") == Some(false),
     }
 }

@@ -138,6 +138,7 @@ impl ServerPlan {
         };
         plan.node.peer.set_gives_way(settings.features.gives_way);
         plan.node.peer.set_answers_before_local_sync(settings.features.answers_before_local_sync);
+        plan.node.peer.set_keeps_clients_during_election(settings.features.keeps_clients);
         plan.node.validate().map_err(|error| {
             let fix = "correct the related settings";
             InvalidConfig(vec![Problem::missing(&settings.file, error.to_string(), fix)])

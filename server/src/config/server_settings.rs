@@ -93,6 +93,8 @@ pub(crate) struct FeatureSettings {
     pub(crate) gives_way: bool,
     /// `answerBeforeLocalSync`: whether a write is answered without waiting for this server's own disk.
     pub(crate) answers_before_local_sync: bool,
+    /// `keepClientsDuringElection`: whether clients stay connected while the ensemble replaces its leader.
+    pub(crate) keeps_clients: bool,
     /// `audit.enable`.
     pub(crate) audits: bool,
 }

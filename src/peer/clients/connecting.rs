@@ -41,7 +41,10 @@ impl Clients {
         // can repeat after a restart, so the number is random. Otherwise a transaction from before the restart could
         // match this client.
         let number = core.rng.next_u64();
-        self.table.await_session(client, Connecting { number, identities, resume, last_seen });
+        self.table.await_session(
+            client,
+            Connecting { number, identities, resume, last_seen, since: core.now.time },
+        );
         let Some((session, password)) = resume else {
             return Some(LeaderRequest::Open { client, number, timeout_millis });
         };

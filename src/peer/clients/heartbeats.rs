@@ -39,6 +39,7 @@ pub(super) struct Heartbeats {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct PendingHeartbeat {
     tag: u64,
+    arrived: Time,
     /// The round in which it was first sent to the leader.
     round: Option<u64>,
 }
@@ -56,9 +57,9 @@ impl Heartbeats {
 }
 
 impl Clients {
-    pub(super) fn queue_heartbeat(&mut self, id: ClientId, tag: u64) {
+    pub(super) fn queue_heartbeat(&mut self, now: Time, id: ClientId, tag: u64) {
         if let Some(client) = self.table.get_mut(id) {
-            client.heartbeats.push(PendingHeartbeat { tag, round: None });
+            client.heartbeats.push(PendingHeartbeat { tag, arrived: now, round: None });
             self.heartbeats.clients.insert(id);
             self.heartbeats.has_new = true;
         }
@@ -121,7 +122,8 @@ impl Clients {
                 self.heartbeats.clients.remove(&id);
             }
             let answered: Vec<PendingHeartbeat> = answered;
-            for PendingHeartbeat { tag, .. } in answered {
+            for PendingHeartbeat { tag, arrived, .. } in answered {
+                client.confirmed = arrived;
                 core.emit(Output::Reply(Reply {
                     client: id,
                     tag,

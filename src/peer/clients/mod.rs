@@ -7,6 +7,7 @@ mod direct;
 mod event_lists;
 mod expensive_in_flight;
 mod heartbeats;
+mod keeping;
 mod overload;
 mod queries;
 mod read_index;
@@ -174,6 +175,9 @@ impl Clients {
         {
             let own = origin.is_some_and(|origin| origin.client == client);
             self.close(core, client, if own { CloseReason::ClosedByClient } else { CloseReason::Expired });
+        }
+        if core.config.keeps_clients {
+            self.notice_other_connection(core, transaction);
         }
     }
 }

@@ -28,6 +28,14 @@ impl ReadIndexes {
         self.waiting.entry(token).or_default().push((client, number));
     }
 
+    /// Moves all reads and syncs to the next request, because the leader that was asked is lost.
+    pub(super) fn ask_again(&mut self) {
+        self.open_token = None;
+        for (client, number) in std::mem::take(&mut self.waiting).into_values().flatten() {
+            self.add(client, number);
+        }
+    }
+
     /// Drops all reads and syncs, because all clients were disconnected.
     pub(super) fn clear(&mut self) {
         self.waiting.clear();

@@ -107,7 +107,7 @@ impl Clients {
                 None
             }
             Request::Heartbeat => {
-                self.queue_heartbeat(id, tag);
+                self.queue_heartbeat(core.now.time, id, tag);
                 None
             }
             Request::WhoAmI => {
@@ -145,7 +145,7 @@ impl Clients {
         &mut self,
         core: &mut Core,
         id: ClientId,
-        PendingRequest { tag, body }: PendingRequest,
+        PendingRequest { tag, body, .. }: PendingRequest,
     ) -> u64 {
         let applied = core.state.applied;
         let mut work = 0;

@@ -2,8 +2,8 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use crate::types::{
-    Caller, ClientId, Identity, IdentityKey, Password, Query, Read, Refusal, SessionId, WriteResult, Zxid,
-    pop_front_if,
+    Caller, ClientId, Identity, IdentityKey, Password, Query, Read, Refusal, SessionId, Time, WriteResult,
+    Zxid, pop_front_if,
 };
 
 use super::super::leader_messages::LeaderRequest;
@@ -31,6 +31,8 @@ pub(super) struct Connecting {
     pub(super) resume: Option<(SessionId, Password)>,
     /// The largest zxid that the client has seen.
     pub(super) last_seen: Zxid,
+    /// When it asked for the session.
+    pub(super) since: Time,
 }
 
 /// A client with a session.
@@ -54,6 +56,11 @@ pub(super) struct Client {
     pub(super) is_deferred: bool,
     /// Heartbeats that the leader has not acknowledged.
     pub(super) heartbeats: Vec<PendingHeartbeat>,
+    /// The session lives for at least its timeout after this time.
+    pub(super) confirmed: Time,
+    pub(super) standing: Standing,
+    /// Whether the client is kept through an election. All its requests to the leader are then held back.
+    pub(super) is_kept: bool,
 }
 
 #[derive(Debug)]
@@ -69,6 +76,7 @@ enum OrderedRequest {
 pub(super) struct PendingRequest {
     pub(super) tag: u64,
     pub(super) body: PendingBody,
+    pub(super) forwarding: Forwarding,
 }
 
 /// The kind of an unanswered request, and what it waits for. Every request also waits for those before it.
@@ -94,6 +102,25 @@ pub(super) enum PendingBody {
     WhoAmI,
 }
 
+/// Whether a request was sent to a leader. Recorded only if the server keeps its clients.
+#[derive(Debug)]
+pub(super) enum Forwarding {
+    /// It needs no leader, or is held back.
+    NotSent,
+    /// It was sent, and this is a copy for the next leader.
+    Sent(Box<LeaderRequest>),
+    /// It was sent to a second leader. There is no third attempt, because the request may be what stops the leaders.
+    Repeated,
+}
+
+/// Whether a connection is the latest one of its session, as far as the logged resumptions show.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Standing {
+    Latest,
+    Unknown,
+    Superseded,
+}
+
 impl ClientTable {
     pub(super) fn await_session(&mut self, client: ClientId, connecting: Connecting) {
         self.connecting.insert(client, connecting);
@@ -112,10 +139,15 @@ impl ClientTable {
         self.connecting.remove(&client).is_some()
     }
 
+    /// Removes the clients that are connecting, and returns them in order.
+    pub(super) fn cancel_connects(&mut self) -> impl Iterator<Item = ClientId> + use<> {
+        std::mem::take(&mut self.connecting).into_keys()
+    }
+
     /// Attaches a client that was connecting. Returns the session's previous client on this server, if there was one. The outer
     /// `None` means that the connecting client has disconnected.
     pub(super) fn attach(&mut self, client: ClientId, session: SessionId) -> Option<Option<ClientId>> {
-        let Connecting { number, identities, .. } = self.connecting.remove(&client)?;
+        let Connecting { number, identities, since, .. } = self.connecting.remove(&client)?;
         let previous = self.by_session.insert(session, client);
         if let Some(gone) = previous.and_then(|previous| self.attached.remove(&previous)) {
             self.held_back_len -= gone.held_back_len();
@@ -133,6 +165,9 @@ impl ClientTable {
                 changes: VecDeque::new(),
                 is_deferred: false,
                 heartbeats: Vec::new(),
+                confirmed: since,
+                standing: Standing::Latest,
+                is_kept: false,
             },
         );
         Some(previous)
@@ -144,6 +179,10 @@ impl ClientTable {
 
     pub(super) fn get_mut(&mut self, client: ClientId) -> Option<&mut Client> {
         self.attached.get_mut(&client)
+    }
+
+    pub(super) fn iter_mut(&mut self) -> impl Iterator<Item = (ClientId, &mut Client)> {
+        self.attached.iter_mut().map(|(id, client)| (*id, client))
     }
 
     pub(super) fn of_session(&self, session: SessionId) -> Option<ClientId> {
@@ -193,7 +232,7 @@ impl ClientTable {
 
     /// Returns whether the client's requests to the leader have to be held back.
     pub(super) fn holds_back(&self, id: ClientId) -> bool {
-        self.attached.get(&id).is_some_and(|client| !client.order.is_empty())
+        self.attached.get(&id).is_some_and(|client| client.is_kept || !client.order.is_empty())
     }
 
     /// Holds back a request of `size` bytes.
@@ -206,7 +245,7 @@ impl ClientTable {
 
     /// Removes and returns the next request that no longer has to be held back.
     pub(super) fn next_released(&mut self, id: ClientId) -> Option<LeaderRequest> {
-        let client = self.attached.get_mut(&id)?;
+        let client = self.attached.get_mut(&id).filter(|client| !client.is_kept)?;
         while let Some(OrderedRequest::Awaited(number)) = client.order.front() {
             if client.is_waiting(*number) {
                 return None;
@@ -228,7 +267,7 @@ impl Client {
     pub(super) fn push(&mut self, tag: u64, body: PendingBody) -> u64 {
         let number = self.next_number;
         self.next_number = number.wrapping_add(1);
-        let pending = PendingRequest { tag, body };
+        let pending = PendingRequest { tag, body, forwarding: Forwarding::NotSent };
         if pending.is_unconfirmed() {
             self.order.push_back(OrderedRequest::Awaited(number));
         }
@@ -265,6 +304,11 @@ impl Client {
         let behind = self.next_number.wrapping_sub(number);
         let at = (self.queue.len() as u64).checked_sub(behind)?;
         self.queue.get_mut(usize::try_from(at).ok()?)
+    }
+
+    /// Returns the unanswered requests, in order.
+    pub(super) fn all_pending(&mut self) -> impl Iterator<Item = &mut PendingRequest> {
+        self.queue.iter_mut()
     }
 
     /// Removes and returns the first request if it is ready to be answered.

@@ -2,13 +2,13 @@ use crate::types::{ServerId, SessionId, Txn, Zxid};
 
 use super::super::core::Core;
 use super::super::leader_messages::LeaderReply;
-use super::super::levels::CONDITIONS_LEVEL;
+use super::super::levels::{CONDITIONS_LEVEL, LOGS_RESUMPTIONS};
 use super::Leader;
 
 impl Leader {
     /// Sends the highest feature level that this server supports to a learner, if the learner understands that message.
     pub(in crate::peer) fn announce_level(&mut self, core: &Core, learner: ServerId) {
-        let level = core.config.levels.highest;
+        let level = core.config.levels.highest | if core.config.keeps_clients { LOGS_RESUMPTIONS } else { 0 };
         if learner != core.config.server && core.level_shared_with(learner) >= CONDITIONS_LEVEL {
             self.reply(learner, Zxid::ZERO, LeaderReply::Supports { level });
         }

@@ -4,7 +4,7 @@ use crate::load::limits::{MAX_COUNTED_OPERATIONS, MIN_OPEN_LIMIT, SHARE};
 use crate::load::{Load, Window};
 use crate::types::{EntryKind, ServerId, Transaction, Txn, Zxid};
 
-use super::super::Limits;
+use super::super::{Limits, resumption};
 
 /// Outstanding proposals. They are kept so that the leader need not decode its own transactions when they are committed.
 #[derive(Debug)]
@@ -14,7 +14,7 @@ pub(super) struct Proposals {
     queue: Window<(Zxid, EntryKind, Transaction)>,
     /// The load of the other servers.
     forwarded: Load,
-    /// How many proposals open or close a session. They have a separate limit, so that session changes and writes
+    /// How many proposals open, resume or close a session. They have a separate limit, so that session changes and writes
     /// cannot starve each other.
     session_changes: usize,
 }
@@ -66,8 +66,14 @@ impl Proposals {
         self.session_changes < open_limit(limits)
     }
 
-    /// Returns whether another session may be closed. The limit is higher than for opening, so that a flood of new
-    /// sessions cannot block session expiry.
+    /// Returns whether another resumption may be logged. The limit is higher than for opening, so that a flood of new sessions
+    /// cannot keep existing ones away.
+    pub(super) fn has_room_to_resume(&self, limits: &Limits) -> bool {
+        self.session_changes < open_limit(limits) * 3 / 2
+    }
+
+    /// Returns whether another session may be closed. This limit is the highest, so that a flood of connections cannot block
+    /// session expiry.
     pub(super) fn has_room_to_close(&self, limits: &Limits) -> bool {
         self.session_changes < 2 * open_limit(limits)
     }
@@ -90,4 +96,5 @@ fn writes_in(transaction: &Transaction) -> usize {
 
 fn is_session_change(transaction: &Transaction) -> bool {
     matches!(transaction.txn, Txn::CreateSession { .. } | Txn::CloseSession { .. })
+        || resumption::is_entry(transaction)
 }

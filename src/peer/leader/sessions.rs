@@ -9,9 +9,9 @@ use crate::load::limits::{EXPIRY_PAUSE, FEW_EPHEMERALS};
 use crate::session::negotiate_timeout;
 use crate::types::{ClientId, ErrorCode, Origin, Password, ServerId, SessionId, Time, Txn, Zxid};
 
-use super::super::PeerEvent;
 use super::super::core::Core;
 use super::super::leader_messages::{ForwardedWrite, LeaderReply};
+use super::super::{PeerEvent, resumption};
 use super::Leader;
 
 impl Leader {
@@ -59,8 +59,12 @@ impl Leader {
             let tip = core.protocol.zab().tip();
             return self.reply_if_leading(core, server, tip, LeaderReply::NotResumed { client });
         };
-        let displaced = self.sessions.owners.set(session, (server, client));
         self.sessions.deadlines.touch(core.now.time, session);
+        let resumed = LeaderReply::Resumed { client, session, password, timeout_millis };
+        if core.config.keeps_clients {
+            return self.log_resumption(core, (server, client), session, resumed);
+        }
+        let displaced = self.sessions.owners.set(session, (server, client));
         self.close_moved(displaced);
         // Before it serves the client, the client's server must apply the creation of the session.
         // And a quorum has to confirm first that this server leads. Otherwise another leader could expire
@@ -68,8 +72,45 @@ impl Leader {
         // A session's id is normally the zxid of its creation. But an id imported from ZooKeeper can be larger than
         // every zxid, so the zxid to wait for is capped at the end of the log.
         let known = Zxid::from_u64(session.as_u64()).min(core.protocol.zab().tip());
-        let resumed = LeaderReply::Resumed { client, session, password, timeout_millis };
         self.reply_if_leading(core, server, known, resumed);
+    }
+
+    /// Grants a resumption once its entry is committed, which also confirms that this server leads. Like a new session, that entry
+    /// is logged even if the disks are full, because a client must be able to connect in order to delete data.
+    fn log_resumption(
+        &mut self,
+        core: &mut Core,
+        (server, client): (ServerId, ClientId),
+        session: SessionId,
+        grant: LeaderReply,
+    ) {
+        let has_room = self.proposed.has_room_to_resume(&core.config.limits);
+        let Some(zxid) = core.protocol.zab().next_zxid().filter(|_| has_room) else {
+            return self.reply(server, Zxid::ZERO, LeaderReply::NotOpened { client });
+        };
+        let displaced = self.sessions.owners.set(session, (server, client));
+        self.close_moved(displaced);
+        let (origin, txn) = resumption::entry(server, client);
+        self.propose(core, zxid, session, Some(origin), None, txn);
+        self.reply(server, zxid, grant);
+    }
+
+    /// Returns whether this connection owns the session. A connection that was [kept](super::super::interregnum) through the election
+    /// becomes the owner, unless another one has resumed the session under this leader.
+    pub(super) fn claim_session(
+        &mut self,
+        core: &Core,
+        session: SessionId,
+        connection: (ServerId, ClientId),
+    ) -> bool {
+        match self.sessions.owners.owner(session) {
+            Some(owner) => owner == connection,
+            None if core.config.keeps_clients => {
+                self.sessions.owners.set(session, connection);
+                true
+            }
+            None => false,
+        }
     }
 
     /// Closes the connection that owned the session before, if this is the first write of the new owner.

@@ -38,7 +38,7 @@ impl Leader {
         let ForwardedWrite { client, number, caller, write, request, cost, is_misunderstood } = write;
         let session = caller.session;
         self.check_session(core, session)?;
-        if !self.sessions.is_owner(session, from, client) {
+        if !self.claim_session(core, session, (from, client)) {
             return Err(ErrorCode::SessionMoved);
         }
         // `Throttled` means that nothing was changed. A retried write may already have been executed, so it is never

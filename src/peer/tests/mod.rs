@@ -12,6 +12,7 @@ mod formats;
 mod founding;
 mod guests;
 mod inspect;
+mod interregnum;
 mod lag;
 mod local_sync;
 mod machines;
