@@ -139,23 +139,16 @@ mod tests {
         Timestamp::from_second(number * 86_400).unwrap()
     }
 
-    fn empty_directory(name: &str) -> BackupFiles {
-        let dir = std::env::temp_dir().join(format!("quorate-schedule-{name}-{}", std::process::id()));
-        fs::create_dir_all(&dir).unwrap();
-        BackupFiles::new(&dir, 1)
-    }
-
-    /// Removes the directory, and returns the files that it had.
-    fn remove(files: &BackupFiles) -> Vec<PathBuf> {
+    fn remaining(files: &BackupFiles) -> Vec<PathBuf> {
         let mut left: Vec<_> = fs::read_dir(&files.dir).unwrap().map(|file| file.unwrap().path()).collect();
         left.sort_unstable();
-        fs::remove_dir_all(&files.dir).unwrap();
         left
     }
 
     #[test]
     fn only_the_newest_backups_of_this_server_are_kept() {
-        let files = empty_directory("kept");
+        let dir = tempfile::tempdir().unwrap();
+        let files = BackupFiles::new(dir.path(), 1);
         assert_eq!(files.age_of_newest(day(9)), None);
         let at = |number| files.next(day(number));
         let other = BackupFiles::new(&files.dir, 11).next(day(0));
@@ -165,12 +158,13 @@ mod tests {
             fs::write(file, "").unwrap();
         }
         files.remove_all_but(2, day(9));
-        assert_eq!(remove(&files), [at(2), at(3), notes, other]);
+        assert_eq!(remaining(&files), [at(2), at(3), notes, other]);
     }
 
     #[test]
     fn files_with_other_names_or_future_times_neither_delay_nor_displace_backups() {
-        let files = empty_directory("others");
+        let dir = tempfile::tempdir().unwrap();
+        let files = BackupFiles::new(dir.path(), 1);
         let named = |name| files.dir.join(format!("quorate-1-{name}.backup"));
         let all = [named("1969"), files.next(day(1)), files.next(day(365)), named("before-upgrade")];
         for file in &all {
@@ -178,6 +172,6 @@ mod tests {
         }
         assert_eq!(files.age_of_newest(day(2)), Some(Duration::from_secs(86_400)));
         files.remove_all_but(1, day(2));
-        assert_eq!(remove(&files), all);
+        assert_eq!(remaining(&files), all);
     }
 }

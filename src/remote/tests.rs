@@ -187,7 +187,8 @@ fn client_and_server_prove_their_identity_with_certificates() {
         let clients = RemoteClients::new(&ensemble.nodes()[0]).with_tls(ClientTls::new(&tls).unwrap());
         let _service = tokio::spawn(clients.accept(listener));
 
-        let file = |name| std::env::temp_dir().join(format!("quorate-{}-{name}", std::process::id()));
+        let dir = tempfile::tempdir().unwrap();
+        let file = |name: &str| dir.path().join(name);
         let (authorities, chain, key) = (file("authorities"), file("chain"), file("key"));
         std::fs::write(&chain, ann.cert.pem()).unwrap();
         std::fs::write(&key, ann.signing_key.serialize_pem()).unwrap();
@@ -210,9 +211,6 @@ fn client_and_server_prove_their_identity_with_certificates() {
         let client = Client::connect_with(&address, options).await.unwrap();
         let identities = client.who_am_i().await.unwrap();
         assert!(identities.iter().any(|identity| &*identity.scheme == "x509"), "{identities:?}");
-        for file in [authorities, chain, key] {
-            std::fs::remove_file(file).unwrap();
-        }
     });
 }
 
@@ -234,9 +232,10 @@ async fn client_warns_once_of_an_expired_certificate_and_waits_for_its_renewal()
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
     tokio::spawn(RemoteClients::new(&ensemble.nodes()[0]).with_tls(Arc::clone(&tls)).accept(listener));
-    let authorities = std::env::temp_dir().join(format!("quorate-{}-renewed", std::process::id()));
+    let dir = tempfile::tempdir().unwrap();
+    let authorities = dir.path().join("authorities");
     std::fs::write(&authorities, valid_until(3000).chain).unwrap();
-    let certificates = Some(ClientCertificates { authorities: authorities.clone(), identity: None });
+    let certificates = Some(ClientCertificates { authorities, identity: None });
     let options = ConnectOptions { certificates, ..ConnectOptions::new().unwrap() };
 
     let mut connecting = Client::builder(address).options(options).into_future();
@@ -246,7 +245,6 @@ async fn client_warns_once_of_an_expired_certificate_and_waits_for_its_renewal()
     assert_eq!(log.warnings("a client cannot connect"), 1);
     tls.replace(&valid_until(3000)).unwrap();
     connecting.await.unwrap();
-    std::fs::remove_file(authorities).unwrap();
 }
 
 #[test]

@@ -37,18 +37,16 @@ use crate::transport::streams::Streams;
 use crate::transport::tcp::Security;
 use crate::types::{ClusterId, ServerId};
 
-/// A directory that is removed when this is dropped. It is not created.
-struct Dir(PathBuf);
+/// The path of a directory that does not exist yet, within a temporary one.
+struct Dir(
+    PathBuf,
+    #[expect(dead_code, reason = "removes the directory when it is dropped")] tempfile::TempDir,
+);
 
 impl Dir {
     fn new(name: &str) -> Self {
-        Self(std::env::temp_dir().join(format!("quorate-server-{name}-{}", std::process::id())))
-    }
-}
-
-impl Drop for Dir {
-    fn drop(&mut self) {
-        drop(fs::remove_dir_all(&self.0));
+        let parent = tempfile::tempdir().unwrap();
+        Self(parent.path().join(name), parent)
     }
 }
 

@@ -393,7 +393,8 @@ mod tests {
 
     #[test]
     fn missing_parent_directories_are_created_durably() {
-        let top = std::env::temp_dir().join(format!("quorate-nested-{}", std::process::id()));
+        let existing = tempfile::tempdir().unwrap();
+        let top = existing.path().join("top");
         let dir = top.join("a/b/c");
         let mut synced = Vec::new();
         let mut sync = |parent: &Path| {
@@ -401,32 +402,30 @@ mod tests {
             Ok(())
         };
         create_directory(&dir, &mut sync).unwrap();
-        assert_eq!(synced, [std::env::temp_dir(), top.clone(), top.join("a"), top.join("a/b")]);
+        assert_eq!(synced, [existing.path().to_owned(), top.clone(), top.join("a"), top.join("a/b")]);
         drop(OsFileSystem::new(&dir).unwrap());
-        fs::remove_dir_all(top).unwrap();
     }
 
     #[test]
     #[cfg(unix)]
     fn file_is_shrunk_only_after_its_last_name_is_removed() {
-        let dir = std::env::temp_dir().join(format!("quorate-shrink-{}", std::process::id()));
-        let files = OsFileSystem::new(&dir).unwrap();
+        let dir = tempfile::tempdir().unwrap();
+        let files = OsFileSystem::new(dir.path()).unwrap();
         let file = files.create_new("log").unwrap();
         file.write_at(0, &[1; 100]).unwrap();
-        fs::hard_link(dir.join("log"), dir.join("backup")).unwrap();
+        fs::hard_link(dir.path().join("log"), dir.path().join("backup")).unwrap();
         let shrink = || (file.shrink_removed(60).unwrap(), file.len().unwrap());
         files.remove("log").unwrap();
         assert_eq!(shrink(), (false, 100));
         files.remove("backup").unwrap();
         assert_eq!([shrink(), shrink()], [(true, 40), (false, 0)]);
-        fs::remove_dir_all(dir).unwrap();
     }
 
     #[test]
     fn dropped_lock_is_released_although_a_forked_child_holds_the_file() {
-        let dir = std::env::temp_dir().join(format!("quorate-lock-{}", std::process::id()));
-        let files = OsFileSystem::new(&dir).unwrap();
-        let file = fs::File::create(dir.join("lock")).unwrap();
+        let dir = tempfile::tempdir().unwrap();
+        let files = OsFileSystem::new(dir.path()).unwrap();
+        let file = fs::File::create(dir.path().join("lock")).unwrap();
         file.try_lock().unwrap();
         // Like a fork: a second handle to the same open file.
         let copy = file.try_clone().unwrap();
@@ -434,6 +433,5 @@ mod tests {
         drop(OsLock(file));
         drop(files.lock("lock").unwrap());
         drop(copy);
-        fs::remove_dir_all(dir).unwrap();
     }
 }

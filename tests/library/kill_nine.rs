@@ -72,7 +72,8 @@ fn acknowledged_writes_survive_sigkill() {
     if let Ok(dir) = env::var(APPEND_TO) {
         return append(Path::new(&dir));
     }
-    let dir = env::temp_dir().join(format!("quorate-kill-nine-{}", std::process::id()));
+    let parent = tempfile::tempdir().unwrap();
+    let dir = parent.path().join("data");
     FileStorage::format(&dir, &options()).unwrap();
     let mut rng = SeededRng::seed_from_u64(9);
     let (mut epoch, mut tip, mut batches) = (0, 0, 0);
@@ -115,5 +116,4 @@ fn acknowledged_writes_survive_sigkill() {
         }
     }
     assert!(batches > 100, "only {batches} batches were acknowledged");
-    std::fs::remove_dir_all(dir).unwrap();
 }

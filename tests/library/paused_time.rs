@@ -6,7 +6,8 @@ use quorate::Server;
 
 #[tokio::test(start_paused = true)]
 async fn reads_do_not_time_out_if_the_server_has_started_in_paused_time() {
-    let dir = std::env::temp_dir().join(format!("quorate-paused-time-{}", std::process::id()));
+    let parent = tempfile::tempdir().unwrap();
+    let dir = parent.path().join("data");
     let builder = Server::builder(&dir).members(1, [(1, "127.0.0.1:7100")]);
     let server = builder.listen("127.0.0.1:0".parse().unwrap()).start().await.unwrap();
     let client = server.client().unwrap();
@@ -17,5 +18,4 @@ async fn reads_do_not_time_out_if_the_server_has_started_in_paused_time() {
         assert!(matches!(read, Ok(Ok(_))));
     }
     server.stop().await;
-    std::fs::remove_dir_all(dir).unwrap();
 }

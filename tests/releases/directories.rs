@@ -130,16 +130,15 @@ fn data_of_every_release_is_opened_with_its_content() {
     for release in fs::read_dir(directories).unwrap() {
         let release = release.unwrap();
         let name = release.file_name().into_string().unwrap();
-        let copy = std::env::temp_dir().join(format!("quorate-directory-{name}-{}", std::process::id()));
-        fs::create_dir_all(&copy).unwrap();
+        let dir = tempfile::tempdir().unwrap();
+        let copy = dir.path();
         for file in fs::read_dir(release.path()).unwrap() {
             let file = file.unwrap();
             fs::copy(file.path(), copy.join(file.file_name())).unwrap();
         }
         let expected = fs::read_to_string(copy.join(LIST)).unwrap();
-        let found = with_server(&copy, async |client, _| list_nodes(client).await);
+        let found = with_server(copy, async |client, _| list_nodes(client).await);
         assert_eq!(found, expected, "the nodes in the directory of release {name} differ from its list");
-        fs::remove_dir_all(copy).unwrap();
         opened += 1;
     }
     assert!(opened > 0, "there is no directory to open");

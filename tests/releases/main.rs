@@ -30,6 +30,7 @@ use quorate::storage::{FileStorage, FileStorageOptions, IfEmpty, Storage as _};
 use quorate::transport::Hub;
 use quorate::types::{LogOp, WriteBatch};
 use quorate::{ClusterId, ErrorCode, ServerId, Zxid};
+use tempfile::TempDir;
 
 use listing::{assert_nodes, copy_files, releases};
 
@@ -49,12 +50,20 @@ struct Servers {
     hub: Hub,
     pool: ThreadPool,
     running: Vec<(Node, RemoteHandle<Result<(), NodeError>>)>,
+    _parent: TempDir,
 }
 
 impl Servers {
     fn new(test: &str, voters: u64) -> Self {
-        let dir = std::env::temp_dir().join(format!("quorate-releases-{test}-{}", std::process::id()));
-        Self { dir, voters, hub: Hub::new(CLUSTER), pool: ThreadPool::new().unwrap(), running: Vec::new() }
+        let parent = TempDir::new().unwrap();
+        Self {
+            dir: parent.path().join(test),
+            voters,
+            hub: Hub::new(CLUSTER),
+            pool: ThreadPool::new().unwrap(),
+            running: Vec::new(),
+            _parent: parent,
+        }
     }
 
     /// Creates one server with the data of the fixture `standalone`.
@@ -93,12 +102,6 @@ impl Servers {
     fn stop(&mut self) {
         self.running.iter().for_each(|(node, _)| node.shutdown());
         self.running.drain(..).for_each(|(_, end)| block_on(end).unwrap());
-    }
-}
-
-impl Drop for Servers {
-    fn drop(&mut self) {
-        drop(fs::remove_dir_all(&self.dir));
     }
 }
 

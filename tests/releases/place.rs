@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, Ordering};
 use std::{env, fs, io};
 
 use futures::FutureExt as _;
@@ -11,6 +10,7 @@ use parking_lot::Mutex;
 use quorate::peer::{Limits, PeerEvent};
 use quorate::transport::streams::Streams;
 use quorate::{Server, ServerBuilder};
+use tempfile::TempDir;
 use tokio_util::compat::TokioAsyncReadCompatExt as _;
 
 use super::ROOT;
@@ -21,14 +21,13 @@ pub(crate) struct Place {
     /// The first three parts of the addresses.
     subnet: &'static str,
     streams: Arc<Mutex<BTreeMap<String, Streams>>>,
+    _parent: TempDir,
 }
 
 impl Place {
     pub(crate) fn new(test: &str, subnet: &'static str) -> Self {
-        static PLACES: AtomicU32 = AtomicU32::new(0);
-        let number = PLACES.fetch_add(1, Ordering::Relaxed);
-        let dir = env::temp_dir().join(format!("quorate-releases-{test}-{}-{number}", std::process::id()));
-        Self { dir, subnet, streams: Arc::default() }
+        let parent = TempDir::new().unwrap();
+        Self { dir: parent.path().join(test), subnet, streams: Arc::default(), _parent: parent }
     }
 
     /// Copies the directories of a fixture, which are named after the ids of their servers.
@@ -67,12 +66,6 @@ impl Place {
             copy_files(&self.dir.join(number.to_string()), &copy);
             shrink(&copy);
         }
-    }
-}
-
-impl Drop for Place {
-    fn drop(&mut self) {
-        drop(fs::remove_dir_all(&self.dir));
     }
 }
 

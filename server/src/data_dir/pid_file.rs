@@ -143,7 +143,8 @@ mod tests {
 
     #[test]
     fn pid_counts_only_if_the_process_has_the_file_open() {
-        let dir = std::env::temp_dir().join(format!("quorate-pid-file-{}", std::process::id()));
+        let parent = tempfile::tempdir().unwrap();
+        let dir = parent.path().join("data");
         assert_eq!(find_holder(&dir).unwrap(), Holder::None);
         let mut pid_file = PidFile::hold(&dir).unwrap();
         assert!(!pid_file_contains(&dir, std::process::id()), "`hold` must not write the process id");
@@ -160,6 +161,5 @@ mod tests {
         assert_eq!(found.unwrap(), Holder::Invisible);
         drop(pid_file);
         assert_eq!(find_holder(&dir).unwrap(), Holder::None);
-        fs::remove_dir_all(&dir).unwrap();
     }
 }

@@ -37,21 +37,15 @@ pub(crate) async fn wait_until<T, F: Future<Output = Option<T>>>(
 }
 
 /// A directory that is deleted at the end of the test.
-pub(crate) struct TempDir(pub(crate) PathBuf);
+pub(crate) struct TempDir(
+    pub(crate) PathBuf,
+    #[expect(dead_code, reason = "removes the directory when it is dropped")] tempfile::TempDir,
+);
 
 impl TempDir {
     pub(crate) fn new() -> Self {
-        static NEXT: AtomicU32 = AtomicU32::new(0);
-        let name = format!("program-{}-{}", std::process::id(), NEXT.fetch_add(1, Ordering::Relaxed));
-        let dir = Path::new(env!("CARGO_TARGET_TMPDIR")).join(name);
-        fs::create_dir_all(&dir).unwrap();
-        Self(dir)
-    }
-}
-
-impl Drop for TempDir {
-    fn drop(&mut self) {
-        let _ = fs::remove_dir_all(&self.0);
+        let dir = tempfile::TempDir::with_prefix_in("program-", env!("CARGO_TARGET_TMPDIR")).unwrap();
+        Self(dir.path().to_owned(), dir)
     }
 }
 

@@ -59,7 +59,8 @@ async fn leader_shows_the_lag_of_each_follower() {
 async fn systemd_is_notified_when_the_server_serves_and_when_it_stops() {
     let dir = TempDir::new();
     // The path of a socket must be short.
-    let path = std::env::temp_dir().join(format!("quorate-notify-{}", std::process::id()));
+    let socket_dir = tempfile::tempdir().unwrap();
+    let path = socket_dir.path().join("notify");
     let (systemd, mut message) = (UnixDatagram::bind(&path).unwrap(), [0; 256]);
     let mut server = TestServer::standalone(&dir, "initLimit=7200\n");
     server.run_with_variable("NOTIFY_SOCKET", &path);
@@ -67,7 +68,6 @@ async fn systemd_is_notified_when_the_server_serves_and_when_it_stops() {
     assert!(message[..len].starts_with(b"READY=1\nSTATUS=serves"), "{:?}", str::from_utf8(&message[..len]));
     server.terminate().await;
     let len = timeout(DEADLINE, systemd.recv(&mut message)).await.unwrap().unwrap();
-    fs::remove_file(path).unwrap();
     assert!(message[..len].starts_with(b"STOPPING=1\n"), "{:?}", str::from_utf8(&message[..len]));
 }
 

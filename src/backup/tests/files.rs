@@ -83,13 +83,13 @@ fn file_appears_when_it_is_complete_and_only_its_owner_can_read_it() {
     file.write(&whole[..whole.len() - 1]).unwrap();
     assert!(matches!(file.finish(), Err(BackupError::Truncated(_))));
     let yesterday = BTreeMap::from([(path.clone(), b"the backup of yesterday".to_vec())]);
-    assert_eq!(contents(&dir.0), yesterday);
+    assert_eq!(contents(dir.0.path()), yesterday);
 
     let mut file = BackupFile::create(&path).unwrap();
     whole.chunks(100).for_each(|bytes| file.write(bytes).unwrap());
     let facts = file.finish().unwrap();
     assert_eq!(check(&path), Ok(facts));
-    assert_eq!(contents(&dir.0), BTreeMap::from([(path.clone(), whole)]));
+    assert_eq!(contents(dir.0.path()), BTreeMap::from([(path.clone(), whole)]));
     #[cfg(unix)]
     {
         use std::os::unix::fs::PermissionsExt as _;
@@ -109,7 +109,7 @@ fn overlapping_backups_to_one_file_never_replace_it_by_an_incomplete_one() {
     assert_eq!(fs::read(&path).unwrap(), b"the backup of yesterday");
     second.write(&whole).unwrap();
     second.finish().unwrap();
-    assert_eq!(contents(&dir.0), BTreeMap::from([(path, whole)]));
+    assert_eq!(contents(dir.0.path()), BTreeMap::from([(path, whole)]));
 }
 
 #[test]

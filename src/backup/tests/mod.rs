@@ -4,10 +4,9 @@ mod rescue;
 mod running;
 
 use std::collections::BTreeMap;
+use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, Ordering};
-use std::{env, fs, process};
 
 use futures::FutureExt as _;
 use futures::executor::ThreadPool;
@@ -23,29 +22,19 @@ use crate::types::{ClusterId, ServerId};
 const CLUSTER: ClusterId = ClusterId::new(7);
 
 /// A directory that is deleted at the end of the test.
-pub(super) struct TempDir(PathBuf);
+pub(super) struct TempDir(tempfile::TempDir);
 
 impl TempDir {
     pub(super) fn new() -> Self {
-        static NEXT: AtomicU32 = AtomicU32::new(0);
-        let number = NEXT.fetch_add(1, Ordering::Relaxed);
-        let dir = env::temp_dir().join(format!("quorate-backup-{}-{number}", process::id()));
-        fs::create_dir_all(&dir).unwrap();
-        Self(dir)
+        Self(tempfile::tempdir().unwrap())
     }
 
     pub(super) fn path(&self, name: &str) -> PathBuf {
-        self.0.join(name)
+        self.0.path().join(name)
     }
 
     pub(super) fn files(&self, name: &str) -> Arc<dyn FileSystem> {
         Arc::new(OsFileSystem::new(self.path(name)).unwrap())
-    }
-}
-
-impl Drop for TempDir {
-    fn drop(&mut self) {
-        fs::remove_dir_all(&self.0).unwrap();
     }
 }
 

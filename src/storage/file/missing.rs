@@ -92,6 +92,7 @@ mod tests {
     use std::sync::Arc;
 
     use futures::executor::block_on;
+    use tempfile::TempDir;
 
     use super::*;
     use crate::storage::fs::OsFileSystem;
@@ -102,22 +103,22 @@ mod tests {
 
     /// A storage whose every third entry begins a segment.
     struct Store {
-        dir: PathBuf,
         storage: FileStorage,
+        dir: TempDir,
         last: u32,
     }
 
     impl Store {
         /// Creates a storage whose log has been purged.
-        fn new(name: &str) -> Self {
-            let dir = std::env::temp_dir().join(format!("quorate-missing-{name}-{}", std::process::id()));
+        fn new() -> Self {
+            let dir = TempDir::new().unwrap();
             let usual =
                 FileStorageOptions::new(ClusterId::new(1), ServerId::new(1), IfEmpty::SyncBeforeVoting);
             let options = FileStorageOptions { segment_len: 4_096, reserve: 0, ..usual };
             let storage =
-                FileStorage::open_inline(Arc::new(OsFileSystem::new(&dir).unwrap()), options).unwrap();
+                FileStorage::open_inline(Arc::new(OsFileSystem::new(dir.path()).unwrap()), options).unwrap();
             block_on(storage.recover()).unwrap();
-            let mut store = Self { dir, storage, last: 0 };
+            let mut store = Self { storage, dir, last: 0 };
             store.write(LogOp::AcceptedEpoch(Epoch::new(1)));
             (0..3).for_each(|_| store.advance());
             store.append();
@@ -157,12 +158,6 @@ mod tests {
         }
     }
 
-    impl Drop for Store {
-        fn drop(&mut self) {
-            drop(fs::remove_dir_all(&self.dir));
-        }
-    }
-
     fn replace_by_copy(path: &Path) {
         let bytes = fs::read(path).unwrap();
         fs::remove_file(path).unwrap();
@@ -171,12 +166,12 @@ mod tests {
 
     #[test]
     fn any_segment_and_the_last_snapshot_are_missed() {
-        let store = Store::new("segment");
+        let store = Store::new();
         assert!(store.files("log-").len() > 1 && !store.lacks_files());
         fs::remove_file(&store.files("log-")[0]).unwrap();
         assert!(store.lacks_files());
 
-        let store = Store::new("snapshots");
+        let store = Store::new();
         for snapshot in store.files("snapshot-") {
             assert!(!store.lacks_files());
             fs::remove_file(snapshot).unwrap();
@@ -186,21 +181,21 @@ mod tests {
 
     #[test]
     fn copy_of_a_file_is_noticed_once_it_misses_a_write() {
-        let mut store = Store::new("copied-log");
+        let mut store = Store::new();
         replace_by_copy(&store.files("log-").pop().unwrap());
         assert!(!store.lacks_files());
         store.append();
         assert!(store.lacks_files());
 
-        let store = Store::new("copied-control");
-        replace_by_copy(&store.dir.join(CONTROL));
+        let store = Store::new();
+        replace_by_copy(&store.dir.path().join(CONTROL));
         store.write(LogOp::AcceptedEpoch(Epoch::new(2)));
         assert!(store.lacks_files());
     }
 
     #[test]
     fn purges_raise_no_alarm() {
-        let mut store = Store::new("purges");
+        let mut store = Store::new();
         let core = Arc::clone(&store.storage.core);
         std::thread::scope(|scope| {
             let purges = scope.spawn(|| (0..40).for_each(|_| store.advance()));

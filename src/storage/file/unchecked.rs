@@ -88,7 +88,8 @@ mod tests {
 
     #[test]
     fn check_makes_way_for_a_purge_and_resumes() {
-        let dir = std::env::temp_dir().join(format!("quorate-unchecked-{}", std::process::id()));
+        let parent = tempfile::tempdir().unwrap();
+        let dir = parent.path().join("data");
         let mut options =
             FileStorageOptions::new(ClusterId::new(1), ServerId::new(1), IfEmpty::SyncBeforeVoting);
         (options.segment_len, options.reserve) = (4_096, 0);
@@ -122,6 +123,5 @@ mod tests {
         drop(hurry);
         write(&storage, Vec::new());
         assert!(is_done() && !storage.is_check_due.load(Ordering::Relaxed));
-        std::fs::remove_dir_all(&dir).unwrap();
     }
 }

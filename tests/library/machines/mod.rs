@@ -7,16 +7,18 @@ mod unsaved;
 
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
+use std::process;
 use std::time::Duration;
-use std::{env, fs, process};
 
 use quorate::peer::{Limits, PeerEvent, Timing};
 use quorate::{Server, ServerBuilder};
+use tempfile::TempDir;
 
 /// The directories and addresses of an ensemble. The directories are removed when this is dropped.
 struct Place {
     dir: PathBuf,
     addresses: Vec<String>,
+    _parent: TempDir,
 }
 
 impl Place {
@@ -27,20 +29,16 @@ impl Place {
             if cfg!(target_os = "linux") { [127, 64 + high % 64, middle, low] } else { [127, 0, 0, 1] };
         let listeners: Vec<_> =
             (0..servers).map(|_| TcpListener::bind((std::net::Ipv4Addr::from(host), 0)).unwrap()).collect();
+        let parent = TempDir::new().unwrap();
         Self {
-            dir: env::temp_dir().join(format!("quorate-machines-{name}-{}", process::id())),
+            dir: parent.path().join(name),
             addresses: listeners.iter().map(|listener| listener.local_addr().unwrap().to_string()).collect(),
+            _parent: parent,
         }
     }
 
     fn builder(&self, id: u64) -> ServerBuilder {
         builder(&self.dir, &self.addresses, id)
-    }
-}
-
-impl Drop for Place {
-    fn drop(&mut self) {
-        drop(fs::remove_dir_all(&self.dir));
     }
 }
 

@@ -1,8 +1,9 @@
 use std::sync::Arc;
 
 use parking_lot::Mutex;
+use tempfile::TempDir;
 
-use super::support::{TempDir, format_if_empty, options};
+use super::support::{format_if_empty, options};
 use quorate::storage::conformance::{self, Harness};
 use quorate::storage::fs::OsFileSystem;
 use quorate::storage::{FileStorage, FileStorageOptions, IfEmpty, Storage};
@@ -65,13 +66,13 @@ struct OnDirectory(TempDir);
 
 impl Harness for OnDirectory {
     fn open(&self) -> Box<dyn Storage> {
-        let fs = Arc::new(OsFileSystem::new(self.0.0.clone()).unwrap());
+        let fs = Arc::new(OsFileSystem::new(self.0.path()).unwrap());
         format_if_empty(fs, &options()).unwrap();
-        Box::new(FileStorage::open(&self.0.0, options()).unwrap())
+        Box::new(FileStorage::open(self.0.path(), options()).unwrap())
     }
 }
 
 #[test]
 fn file_storage_passes_the_conformance_suite_in_a_real_directory() {
-    conformance::check(&|| Box::new(OnDirectory(TempDir::new())));
+    conformance::check(&|| Box::new(OnDirectory(TempDir::new().unwrap())));
 }

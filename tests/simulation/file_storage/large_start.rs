@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use futures::executor::block_on;
 use futures::future::join3;
+use tempfile::TempDir;
 
 use super::support::*;
 use quorate::client::{Client, ClientOptions};
@@ -18,7 +19,8 @@ fn run(dir: &TempDir, snapshot_every: u64, nodes: u8) -> (u64, u64) {
     let (cluster, server, clock) = (options.cluster, options.server, Arc::new(SystemClock::new().unwrap()));
     let mut config = PeerConfig::new(cluster, server, Ensemble::majority([server]), [nodes; 32]);
     config.limits.snapshot_every = snapshot_every;
-    let (transport, storage) = (Hub::new(cluster).join(server), FileStorage::open(&dir.0, options).unwrap());
+    let (transport, storage) =
+        (Hub::new(cluster).join(server), FileStorage::open(dir.path(), options).unwrap());
     let (node, driver) =
         Node::start(config.into(), Arc::new(transport), Arc::new(storage), clock.clone()).unwrap();
     let (client, client_driver) = Client::new([&node], clock, ClientOptions::new([1; 32])).unwrap();
@@ -43,8 +45,8 @@ fn run(dir: &TempDir, snapshot_every: u64, nodes: u8) -> (u64, u64) {
 #[test]
 fn large_log_and_large_snapshot_give_the_state_before_the_restart() {
     for snapshot_every in [100_000, 20] {
-        let dir = TempDir::new();
-        FileStorage::format(&dir.0, &options()).unwrap();
+        let dir = TempDir::new().unwrap();
+        FileStorage::format(dir.path(), &options()).unwrap();
         let before = run(&dir, snapshot_every, 200);
         assert_eq!(run(&dir, snapshot_every, 0), before);
     }

@@ -397,13 +397,13 @@ fn scn_67_a_segment_of_another_server_is_refused() {
 
 #[test]
 fn a_directory_is_opened_once_at_a_time() {
-    let dir = TempDir::new();
-    let first = FileStorage::open(&dir.0, options()).unwrap();
-    let error = FileStorage::open(&dir.0, options()).err().unwrap();
+    let dir = tempfile::tempdir().unwrap();
+    let first = FileStorage::open(dir.path(), options()).unwrap();
+    let error = FileStorage::open(dir.path(), options()).err().unwrap();
     assert!(matches!(error, StorageError::Locked(_)), "{error}");
     assert!(error.to_string().contains("in use by another server"), "{error}");
     drop(first);
-    drop(FileStorage::open(&dir.0, options()).unwrap());
+    drop(FileStorage::open(dir.path(), options()).unwrap());
 }
 
 #[test]

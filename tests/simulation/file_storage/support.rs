@@ -1,6 +1,4 @@
-use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 use futures::executor::block_on;
@@ -100,25 +98,5 @@ impl Driver {
 
     pub(super) fn read_log(&self, after: Zxid) -> Result<Vec<LogEntry>, StorageError> {
         block_on(self.0.read_log(after, usize::MAX))
-    }
-}
-
-/// A new directory for one test. It is removed at the end.
-pub(super) struct TempDir(pub(super) PathBuf);
-
-impl TempDir {
-    pub(super) fn new() -> Self {
-        static NEXT: AtomicU64 = AtomicU64::new(0);
-        let number = NEXT.fetch_add(1, Ordering::Relaxed);
-        let dir = std::env::temp_dir().join(format!("quorate-storage-{}-{number}", std::process::id()));
-        // Remove any directory left over from a run that was killed.
-        drop(std::fs::remove_dir_all(&dir));
-        Self(dir)
-    }
-}
-
-impl Drop for TempDir {
-    fn drop(&mut self) {
-        drop(std::fs::remove_dir_all(&self.0));
     }
 }

@@ -9,7 +9,7 @@ use super::{Copy, lines};
 
 #[test]
 fn torn_last_transaction_is_left_out() {
-    let copy = Copy::new("3.8", "torn");
+    let copy = Copy::new("3.8");
     let log = copy.files("log").pop().unwrap();
     let intact = fs::read(&log).unwrap();
     let last = copy.load().unwrap().last_zxid;
@@ -26,7 +26,7 @@ fn torn_last_transaction_is_left_out() {
 
 #[test]
 fn flipped_bit_is_detected() {
-    let copy = Copy::new("3.8", "flipped");
+    let copy = Copy::new("3.8");
     let expected = copy.load().unwrap();
     for file in copy.files("log").into_iter().chain(copy.files("snapshot")) {
         let intact = fs::read(&file).unwrap();
@@ -51,7 +51,7 @@ fn flipped_bit_is_detected() {
 
 #[test]
 fn damaged_snapshot_is_replaced_by_an_older_one() {
-    let copy = Copy::new("3.8", "older");
+    let copy = Copy::new("3.8");
     let expected = lines(&copy.load().unwrap().database);
     let newest = copy.files("snapshot").pop().unwrap();
     let bytes = fs::read(&newest).unwrap();
@@ -63,7 +63,7 @@ fn damaged_snapshot_is_replaced_by_an_older_one() {
 
 #[test]
 fn damaged_snapshot_is_an_error_if_the_log_ends_before_it() {
-    let copy = Copy::new("3.8", "short");
+    let copy = Copy::new("3.8");
     let snapshots = copy.files("snapshot");
     for newer in &snapshots[1..] {
         fs::write(newer, "").unwrap();
@@ -77,10 +77,10 @@ fn damaged_snapshot_is_an_error_if_the_log_ends_before_it() {
 
 #[test]
 fn log_without_a_header_is_an_error_unless_it_is_empty() {
-    let copy = Copy::new("3.8", "header");
+    let copy = Copy::new("3.8");
     let log = copy.files("log").pop().unwrap();
     let mut bytes = fs::read(&log).unwrap();
-    fs::write(copy.0.join("log.ffff"), [0; 4096]).unwrap();
+    fs::write(copy.0.path().join("log.ffff"), [0; 4096]).unwrap();
     copy.load().unwrap();
     bytes[..512].fill(0);
     fs::write(&log, bytes).unwrap();
@@ -90,7 +90,7 @@ fn log_without_a_header_is_an_error_unless_it_is_empty() {
 
 #[test]
 fn damaged_snapshot_is_an_error_without_a_digest() {
-    let copy = Copy::new("3.5", "no-digest");
+    let copy = Copy::new("3.5");
     let newest = copy.files("snapshot").pop().unwrap();
     fs::write(&newest, "").unwrap();
     let error = copy.load().err().unwrap();
@@ -99,7 +99,7 @@ fn damaged_snapshot_is_an_error_without_a_digest() {
 
 #[test]
 fn missing_epoch_is_found_by_the_digest() {
-    let copy = Copy::new("3.8", "epoch");
+    let copy = Copy::new("3.8");
     // The first transaction of the next epoch creates a session. Its digest does not match the tree, as if earlier
     // transactions were missing.
     let mut transaction = BytesMut::new();
@@ -114,7 +114,7 @@ fn missing_epoch_is_found_by_the_digest() {
     log.put_i32(i32::try_from(transaction.len()).unwrap());
     log.extend_from_slice(&transaction);
     log.put_u8(b'B');
-    fs::write(copy.0.join("log.100000001"), log).unwrap();
+    fs::write(copy.0.path().join("log.100000001"), log).unwrap();
     assert_eq!(copy.load().unwrap().digest_matches, Some(false));
     // If the newest snapshot is damaged too, loading fails: that snapshot may contain the missing transactions.
     fs::write(copy.files("snapshot").pop().unwrap(), "").unwrap();
@@ -123,7 +123,7 @@ fn missing_epoch_is_found_by_the_digest() {
 
 #[test]
 fn missing_log_is_an_error() {
-    let copy = Copy::new("3.8", "missing");
+    let copy = Copy::new("3.8");
     let snapshots = copy.files("snapshot");
     for snapshot in &snapshots[1..] {
         fs::remove_file(snapshot).unwrap();
@@ -136,7 +136,7 @@ fn missing_log_is_an_error() {
 
 #[test]
 fn foreign_file_is_an_error() {
-    let copy = Copy::new("3.8", "foreign");
+    let copy = Copy::new("3.8");
     let log = copy.files("log").pop().unwrap();
     fs::write(&log, "text that is no log of any server").unwrap();
     let error = copy.load().err().unwrap();

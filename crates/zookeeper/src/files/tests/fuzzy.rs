@@ -41,7 +41,7 @@ fn write(snapshot: &mut Database, states: &[Database], now: &mut usize, rng: &mu
 #[test]
 fn log_completes_a_fuzzy_snapshot() {
     for version in ["3.8", "3.5"] {
-        let copy = Copy::new(version, "fuzzy");
+        let copy = Copy::new(version);
         let (first, _) = directory::read_snapshot(&copy.files("snapshot")[0]).unwrap();
         let mut states = vec![first];
         for transaction in transactions(&copy) {

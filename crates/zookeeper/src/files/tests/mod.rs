@@ -9,6 +9,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use quorate::types::{Lifetime, SessionId, WallTime, Zxid};
+use tempfile::TempDir;
 
 use super::database::{Database, Node, Stat};
 use super::directory::{self, Loaded};
@@ -26,33 +27,25 @@ fn fixture(version: &str) -> PathBuf {
 }
 
 /// A copy of a fixture in a temporary directory, which is removed on drop.
-struct Copy(PathBuf);
+struct Copy(TempDir);
 
 impl Copy {
-    fn new(version: &str, test: &str) -> Self {
-        let dir = std::env::temp_dir().join(format!("quorate-import-{test}-{}", std::process::id()));
-        let _old = fs::remove_dir_all(&dir);
-        fs::create_dir_all(&dir).unwrap();
+    fn new(version: &str) -> Self {
+        let dir = TempDir::new().unwrap();
         for file in fs::read_dir(fixture(version).join("zookeeper/version-2")).unwrap() {
             let file = file.unwrap();
-            fs::copy(file.path(), dir.join(file.file_name())).unwrap();
+            fs::copy(file.path(), dir.path().join(file.file_name())).unwrap();
         }
         Self(dir)
     }
 
     /// Returns the files whose names begin with `prefix`, from old to new.
     fn files(&self, prefix: &str) -> Vec<PathBuf> {
-        directory::list(&self.0, prefix).unwrap().into_iter().map(|(_, file)| file).collect()
+        directory::list(self.0.path(), prefix).unwrap().into_iter().map(|(_, file)| file).collect()
     }
 
     fn load(&self) -> Result<Loaded, ReadError> {
-        directory::load(&self.0, &self.0)
-    }
-}
-
-impl Drop for Copy {
-    fn drop(&mut self) {
-        let _ = fs::remove_dir_all(&self.0);
+        directory::load(self.0.path(), self.0.path())
     }
 }
 
@@ -137,7 +130,7 @@ fn zookeepers_digest_confirms_the_state() {
 #[test]
 fn every_snapshot_leads_to_the_same_state() {
     for version in VERSIONS {
-        let copy = Copy::new(version, "snapshots");
+        let copy = Copy::new(version);
         let expected = lines(&copy.load().unwrap().database);
         let mut snapshots = copy.files("snapshot");
         while let Some(newest) = snapshots.pop() {
@@ -150,7 +143,7 @@ fn every_snapshot_leads_to_the_same_state() {
 
 #[test]
 fn compressed_snapshot_is_read() {
-    let copy = Copy::new("3.8", "compressed");
+    let copy = Copy::new("3.8");
     let expected = lines(&copy.load().unwrap().database);
     let newest = copy.files("snapshot").pop().unwrap();
     let file =
