@@ -14,14 +14,10 @@ mod guide {
     #[cfg(feature = "axum")]
     #[doc = include_str!("../docs/guide/service.md")]
     struct Service;
-    #[doc = include_str!("../docs/guide/shards.md")]
-    struct Shards;
     #[doc = include_str!("../docs/guide/testing-your-service.md")]
     struct TestingYourService;
     #[doc = include_str!("../docs/guide/session-expiry.md")]
     struct SessionExpiry;
-    #[doc = include_str!("../docs/guide/without-tokio.md")]
-    struct WithoutTokio;
     #[doc = include_str!("../docs/guide/client.md")]
     struct Client;
     #[doc = include_str!("../docs/guide/jobs.md")]
@@ -30,8 +26,6 @@ mod guide {
     struct Locks;
     #[doc = include_str!("../docs/guide/configuration.md")]
     struct Configuration;
-    #[doc = include_str!("../docs/guide/service-registry.md")]
-    struct ServiceRegistry;
     #[doc = include_str!("../docs/guide/queues.md")]
     struct Queues;
     #[doc = include_str!("../docs/guide/remote-workers.md")]
@@ -42,10 +36,4 @@ mod guide {
     struct Machines;
     #[doc = include_str!("../docs/guide/machine-patterns.md")]
     struct MachinePatterns;
-    #[doc = include_str!("../docs/guide/coming-from-etcd.md")]
-    struct ComingFromEtcd;
-    #[doc = include_str!("../docs/guide/by-hand.md")]
-    struct ByHand;
-    #[doc = include_str!("../docs/guide/transport-and-storage.md")]
-    struct TransportAndStorage;
 }
