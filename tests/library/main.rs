@@ -12,4 +12,3 @@ mod kill_nine;
 mod machines;
 mod paused_time;
 mod saved_parts;
-mod steps;

@@ -1,4 +1,5 @@
 //! Opens what the program of each release has stored. `tests/interop/write_fixtures.py` writes and describes the fixtures.
+//! `tests/slow/replicas.rs` opens those of replicas with seeds.
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
 
 #[cfg(target_os = "linux")]
@@ -9,7 +10,6 @@ mod listing;
 mod lone;
 mod moved;
 mod place;
-mod replicas;
 mod unfinished;
 
 use std::collections::BTreeSet;

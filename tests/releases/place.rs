@@ -1,4 +1,5 @@
 //! Embedded servers in this process, and their directories. Their streams are in memory, so the addresses in a fixture lead nowhere.
+//! `tests/slow` uses this file too.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

@@ -1,5 +1,8 @@
 //! Rolls out releases to three processes, each of which sends the commands of its own release all the time.
 
+#[path = "../library/machines/place.rs"]
+mod place;
+
 use std::collections::BTreeMap;
 use std::io::{self, BufRead as _, BufReader, Lines};
 use std::marker::PhantomData;
@@ -15,9 +18,9 @@ use quorate::{ErrorCode, ServerBuilder};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use super::{Place, builder};
+use place::{Place, builder};
 
-const NAME: &str = "machines::processes::rollouts_under_load_lose_no_command_and_stop_no_server";
+const NAME: &str = "rollouts::rollouts_under_load_lose_no_command_and_stop_no_server";
 
 /// Set only for a child: its release, its id, the directory and the addresses, each on a line.
 const CHILD: &str = "QUORATE_RELEASE";
