@@ -34,6 +34,8 @@ settings:
   initLimit: 40
   syncLimit: 5
   maxSessionTimeout: 40000
+  # Recommended: clients then stay connected while the pods elect a new leader.
+  # keepClientsDuringElection: true
 
 storage:
   size: 10Gi
