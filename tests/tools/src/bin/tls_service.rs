@@ -1,7 +1,7 @@
 //! A replica with mutual TLS and twelve shards, which save their work when they move: `tls_service DIR LISTEN ADDRESS SEED…`.
 //!
-//! `service_life.py` and `alerts.py` in `tests/interop` run it. It reads `authority.crt`, `own.crt` and `own.key` from the current
-//! directory, and answers each line of input with one line:
+//! `test_service_life.py` and `test_alerts.py` in `tests/system` run it. It reads `authority.crt`, `own.crt` and `own.key` from the
+//! current directory, and answers each line of input with one line:
 //!
 //! * `shards` returns the number of its shards, if the replica is ready.
 //! * `write` writes a node.

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Checks that remote workers keep their locks through a rollout, and when all packets of the leader are dropped.
 
-    tests/interop/remote_workers.py target/debug/examples/replicas target/debug/examples/with_lock
+    tests/system/test_remote_workers.py target/debug/examples/replicas target/debug/examples/with_lock
 
 Half of the workers connect through HAProxy, and the others through one name. `replica_network.py` describes the machines.
 """
@@ -12,7 +12,7 @@ import subprocess
 import sys
 import time
 
-from replica_network import Network, isolate, sh, until
+from harness.replica_network import Network, isolate, sh, until
 
 WORKERS_PER_WAY = 24
 PROXY = "10.9.0.254:2181"

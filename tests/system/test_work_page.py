@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Opens the admin page of a service whose work is in trouble, in a real browser.
 
-    tests/interop/work_page.py target/debug/work_service [--picture docs/admin-page.png]
+    tests/system/test_work_page.py target/debug/work_service [--picture docs/admin-page.png]
 
 Without namespaces, helm or Chromium, exits with 77.
 """
@@ -14,8 +14,8 @@ from pathlib import Path
 from typing import Any
 
 from admin_page import NAME, browse
-from deployments import ALL, WorkService, enter_namespaces, fetch, until
 from ensemble import HOST
+from harness.deployments import ALL, WorkService, enter_namespaces, fetch, until
 
 
 def work(servers: WorkService, n: int = 0) -> dict[str, Any]:

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Overloads the runtimes of real replicas, on a port of their own and in their HTTP port.
 
-    tests/interop/busy_hosts.py target/debug/busy_service [--seconds 60] [--rounds 10] [--links tcp http]
+    tests/system/test_busy_hosts.py target/debug/busy_service [--seconds 60] [--rounds 10] [--links tcp http]
 
 Busy hosts must cause no election and stop no shard. A host that hangs must lose its shards. Busy replicas without persistent disks
 must keep their quorum when seven of ten end at once, and all voters are among those.
@@ -13,7 +13,7 @@ import tempfile
 import time
 from contextlib import ExitStack
 
-from behind_haproxy import PATIENCE, free_addresses, until
+from test_behind_haproxy import PATIENCE, free_addresses, until
 
 SESSION_TIMEOUT = 10
 

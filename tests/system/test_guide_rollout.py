@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Rolls the program of `docs/guide/service.md` out, under callers that keep their connections and never retry.
 
-    tests/interop/guide_rollout.py target/debug/guide_service [ROLLOUTS]
+    tests/system/test_guide_rollout.py target/debug/guide_service [ROLLOUTS]
 
 All three replicas restart in turn, five times by default. Half of the callers need three seconds for each upload. No request may fail.
 The program has fixed ports, so everything runs in a network of its own. Without namespaces and iproute2, exits with 77.
@@ -23,8 +23,8 @@ from functools import partial
 from pathlib import Path
 from urllib.parse import urlsplit
 
-from behind_haproxy import PATIENCE, status, until
-from connection_pool import ConnectionPool
+from harness.connection_pool import ConnectionPool
+from test_behind_haproxy import PATIENCE, status, until
 
 ADDRESSES = ["127.0.0.1:8081", "127.0.0.1:8082", "127.0.0.1:8083"]
 OWN_NETWORK = "unshare --net --map-root-user"

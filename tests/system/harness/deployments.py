@@ -20,7 +20,7 @@ import yaml
 from ensemble import HOST, Server, free_ports
 from wire import Session
 
-DEPLOY = Path(__file__).resolve().parents[2] / "deploy"
+DEPLOY = Path(__file__).resolve().parents[3] / "deploy"
 ALL = range(3)
 # Ends a test that hangs. It is no requirement for the speed of the servers.
 PATIENCE = 180

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Rolls the example `scheduler` out behind HAProxy, which checks the readiness and never retries.
 
-    tests/interop/rollout.py target/debug/examples/scheduler [ROLLOUTS]
+    tests/system/test_rollout.py target/debug/examples/scheduler [ROLLOUTS]
 
 Under 120 requests a second, all three replicas restart in turn, ten times by default. Then they go 3 → 6 → 3. No request may fail, and no
 replica may log a warning.
@@ -22,7 +22,7 @@ from contextlib import ExitStack
 from http.client import HTTPConnection
 from pathlib import Path
 
-from behind_haproxy import DEFAULTS, PATIENCE, free_addresses, status, until
+from test_behind_haproxy import DEFAULTS, PATIENCE, free_addresses, status, until
 
 RATE = 120
 # An election makes all replicas unready at once. So the load balancer drops a replica only after two seconds.

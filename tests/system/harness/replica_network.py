@@ -17,7 +17,7 @@ import threading
 import time
 from pathlib import Path
 
-PROBE = Path(__file__).resolve().parents[2] / "target/debug/probe"
+PROBE = Path(__file__).resolve().parents[3] / "target/debug/probe"
 AS_ROOT = [] if os.geteuid() == 0 else ["--user", "--map-root-user"]
 UNSHARE = ["unshare", *AS_ROOT, "--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"]
 # The first line of input is the replica's own host, once the machine has an address.

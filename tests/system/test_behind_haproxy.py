@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Runs three replicas of the example `scheduler`, each behind HAProxy, so that the quorum crosses it by an upgrade of HTTP.
 
-    tests/interop/behind_haproxy.py target/debug/examples/scheduler target/debug/quorate
+    tests/system/test_behind_haproxy.py target/debug/examples/scheduler target/debug/quorate
 
 Each replica must run jobs, also after one has got SIGTERM, and the program's tools must reach the replicas through HAProxy.
 """

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Runs the image with the settings that the Helm chart renders, and does what a StatefulSet would do. `kubernetes_chart.py` has the real one.
 
-    tests/interop/chart.py IMAGE [--any-size]
+    tests/system/test_chart.py IMAGE [--any-size]
 
 Each pod is process 1 in its own namespaces, with the image's files and user, and with a new IP address at each start. A client
 writes all the time. Needs root, buildah, helm, openssl, iproute2, kazoo and PyYAML. Without namespaces, exits with 77.

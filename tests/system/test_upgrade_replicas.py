@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Runs replicas with seeds of two releases in one ensemble, while a client writes.
 
-    tests/interop/upgrade_replicas.py --old OTHER/replicas --new target/debug/examples/replicas
+    tests/system/test_upgrade_replicas.py --old OTHER/replicas --new target/debug/examples/replicas
 
 Both programs are the example `replicas`; `scripts/upgrade.sh` builds the old one from git. After each part, three replicas must vote,
 and every replica must have all acknowledged writes. `replica_network.py` describes the machines.
@@ -10,7 +10,7 @@ and every replica must have all acknowledged writes. `replica_network.py` descri
 import argparse
 from pathlib import Path
 
-from replica_network import Network, isolate
+from harness.replica_network import Network, isolate
 
 
 def restart(network, name, program):

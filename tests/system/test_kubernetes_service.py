@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Runs `deploy/embedded.yaml` on Kubernetes' API server and controllers. This script plays the kubelet, the name server and the proxy.
 
-    tests/interop/kubernetes_service.py target/debug/examples/scheduler
+    tests/system/test_kubernetes_service.py target/debug/examples/scheduler
 
 Jobs are sent during a rollout and scaling. Their connections are pooled, so only a new one goes to an endpoint that is ready now.
 No request may fail, and none is retried. Needs root, etcd, kube-apiserver,
@@ -21,11 +21,11 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from pathlib import Path
 
-import chart
+import test_chart as chart
 import yaml  # type: ignore[import-untyped]
-from chart import DEPLOY, Pod, sh, until
-from connection_pool import ConnectionPool
-from kubernetes_chart import CORE, Kubelet, api, start_control_plane
+from harness.connection_pool import ConnectionPool
+from test_chart import DEPLOY, Pod, sh, until
+from test_kubernetes_chart import CORE, Kubelet, api, start_control_plane
 
 MANIFEST = DEPLOY / "embedded.yaml"
 SEED = "scheduler-seeds"

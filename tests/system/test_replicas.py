@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Treats the example `replicas` as an orchestrator does, while a client writes.
 
-    tests/interop/replicas.py target/debug/examples/replicas [SCENARIO…]
+    tests/system/test_replicas.py target/debug/examples/replicas [SCENARIO…]
 
 Without names, runs all scenarios. Each checks that no acknowledged write is lost and that the ensemble serves afterwards, and prints
 the longest pause of the writes. A replica with a new name has an empty directory. `replica_network.py` describes the machines.
@@ -14,7 +14,7 @@ import secrets
 import socket
 import time
 
-from replica_network import PATIENCE, Network, isolate, output_of, until
+from harness.replica_network import PATIENCE, Network, isolate, output_of, until
 
 # Longer than the minute after which votes return to the oldest members.
 CALM = 75

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Runs the Helm chart on Kubernetes' API server and controllers, with Prometheus. This script plays the scheduler and the kubelet.
 
-    tests/interop/kubernetes_chart.py IMAGE [--max-pause SECONDS]
+    tests/system/test_kubernetes_chart.py IMAGE [--max-pause SECONDS]
 
 A client writes all the time. Needs what `chart.py` needs, and etcd, kube-apiserver, kube-controller-manager and a Prometheus that
 can discover pods. Everything runs in a network of its own. Without namespaces, exits with 77.
@@ -24,9 +24,9 @@ import urllib.error
 import urllib.request
 from pathlib import Path
 
-import chart
-from chart import DEPLOY, DOMAIN, Pod, sh, until
+import test_chart as chart
 from kazoo.client import KazooClient
+from test_chart import DEPLOY, DOMAIN, Pod, sh, until
 
 API = "https://127.0.0.1:6443"
 CORE = "/api/v1/namespaces/default"

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Lets three real replicas with mutual TLS outlive their certificates, and stops three replicas together.
 
-    tests/interop/service_life.py target/debug/tls_service [--lifetime 120] [--only renew|stop]
+    tests/system/test_service_life.py target/debug/tls_service [--lifetime 120] [--only renew|stop]
 
 The replicas renew their certificates three times. Each time, they must refuse invalid ones, and all links break once the previous
 certificate has expired. No write may fail. Replicas that get SIGTERM together must each save their work, and end within ten seconds.
@@ -19,8 +19,8 @@ import time
 from contextlib import ExitStack
 from pathlib import Path
 
-from behind_haproxy import DEFAULTS, PATIENCE, until
 from ensemble import HOST, free_ports
+from test_behind_haproxy import DEFAULTS, PATIENCE, until
 
 NEW_KEY = "-newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes"
 # Only `openssl ca` sets dates to the second, and it needs these settings.

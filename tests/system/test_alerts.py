@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Tests each alert rule and each query of the dashboard with the metrics of real servers, of the binary and of an embedded service.
 
-    tests/interop/alerts.py target/debug/{quorate,examples/scheduler,tls_service,work_service} [--only SCENARIO…]
+    tests/system/test_alerts.py target/debug/{quorate,examples/scheduler,tls_service,work_service} [--only SCENARIO…]
 
 A scenario causes a condition, and checks that its alerts fire. If it cannot cause one, it changes the values in real series, and its
 line of output has "simulated". Without namespaces, helm, promtool or OpenSSL, exits with 77.
@@ -20,10 +20,10 @@ from contextlib import ExitStack, suppress
 from pathlib import Path
 from typing import Any
 
-from deployments import ALL, DEPLOY, Chart, Deployment, Embedded, WorkService, enter_namespaces, run, until
 from ensemble import HOST
-from recording import RULES, Recording
-from service_life import AUTHORITY, NEW_KEY
+from harness.deployments import ALL, DEPLOY, Chart, Deployment, Embedded, WorkService, enter_namespaces, run, until
+from harness.recording import RULES, Recording
+from test_service_life import AUTHORITY, NEW_KEY
 from wire import Closed, Writer
 
 HOUR, DAY = 3_600, 86_400

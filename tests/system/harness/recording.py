@@ -11,7 +11,7 @@ from collections import defaultdict
 from collections.abc import Callable
 from pathlib import Path
 
-from deployments import DEPLOY, run
+from harness.deployments import DEPLOY, run
 
 RULES = (DEPLOY / "monitoring/alerts.yaml").read_text()
 SAMPLE = re.compile(r"^(\w+)(?:\{(.*)\})? (\S+)$", re.MULTILINE)

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Tests what needs real mounts or a real network stack: a restore from volume snapshots, a read-only volume, and `bindv6only`.
 
-    tests/interop/volumes.py target/debug/quorate target/debug/examples/scheduler
+    tests/system/test_volumes.py target/debug/quorate target/debug/examples/scheduler
 
 Without namespaces or helm, exits with 77.
 """
@@ -10,7 +10,7 @@ import argparse
 import subprocess
 from pathlib import Path
 
-from deployments import ALL, Chart, Deployment, Embedded, enter_namespaces, run, until
+from harness.deployments import ALL, Chart, Deployment, Embedded, enter_namespaces, run, until
 
 
 def restore_from_snapshots(servers: Deployment) -> None:
