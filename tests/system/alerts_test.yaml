@@ -1,5 +1,5 @@
 # For `promtool test rules`: a healthy server raises no alert, and one with every fault raises them all. These series are made up,
-# to reach the edges of the thresholds. alerts.py tests the rules with the metrics of real servers.
+# to reach the edges of the thresholds. test_alerts.py tests the rules with the metrics of real servers.
 rule_files: [../../deploy/monitoring/alerts.yaml]
 evaluation_interval: 1m
 tests:

@@ -1,20 +1,17 @@
-#!/usr/bin/env python3
-"""Tests what needs real mounts or a real network stack: a restore from volume snapshots, a read-only volume, and `bindv6only`.
+"""What needs real mounts or a real network stack: a restore from volume snapshots, a read-only volume, and `bindv6only`."""
 
-    tests/system/test_volumes.py target/debug/quorate target/debug/examples/scheduler
-
-Without namespaces or helm, exits with 77.
-"""
-
-import argparse
 import subprocess
 from pathlib import Path
 
-from harness.deployments import ALL, Chart, Deployment, Embedded, enter_namespaces, run, until
+import pytest
+from harness.deployments import ALL, Chart, Embedded
+from harness.sandbox import run, until
 
 
-def restore_from_snapshots(servers: Deployment) -> None:
+@pytest.mark.parametrize("deployment", [Chart, Embedded])
+def test_ensemble_waits_after_a_restore_from_snapshots_and_serves_after_the_manuals_steps(sandbox, deployment):
     """Follows "Restore from volume snapshots" in docs/operating/backup.md, after a first start without its third step."""
+    servers = deployment(sandbox)
     servers.start_until_ready(*ALL)
     servers.restore_from_staggered_snapshots()
     until("each log names the steps", lambda: all("Files were copied" in servers.log(n) for n in ALL))
@@ -26,10 +23,10 @@ def restore_from_snapshots(servers: Deployment) -> None:
     servers.write(0, "after")
     if isinstance(servers, Chart):
         assert servers.session(0).call("exists", "/before-2").error == 0
-    print(f"{servers.kind}: the ensemble waits after a restore from snapshots, and serves after the manual's steps", flush=True)
 
 
-def rescue_from_read_only_volume(servers: Chart) -> None:
+def test_rescue_from_a_read_only_volume_keeps_all_acknowledged_writes(sandbox):
+    servers = Chart(sandbox)
     servers.configure(ALL, "snapCount=100")
     servers.start_until_ready(*ALL)
     leader, *others = servers.leader_and_followers()
@@ -40,7 +37,7 @@ def rescue_from_read_only_volume(servers: Chart) -> None:
         servers.write(leader, name)
     servers.kill(*servers.processes)
     run("mount", "-o", "remount,ro", servers.volume(leader))
-    backup = servers.folder / "rescued.backup"
+    backup = sandbox.folder / "rescued.backup"
     run(servers.program, "rescue", servers.data(leader), backup)
 
     for n in others:
@@ -48,45 +45,25 @@ def rescue_from_read_only_volume(servers: Chart) -> None:
     run(servers.program, "restore", servers.servers[others[0]].config, backup)
     servers.start_until_ready(*others)
     (found,) = servers.session(others[0]).call("children", "/").body
-    assert set(names) <= set(found), set(names) - set(found)
-    print(f"a rescue from a read-only volume has all {len(names)} acknowledged writes", flush=True)
+    assert set(names) <= set(found)
 
 
-def move_away_from_mount_point(servers: Chart) -> None:
+def test_move_away_explains_that_it_cannot_rename_a_mount_point(sandbox):
+    servers = Chart(sandbox)
     servers.mount(servers.data(0), "1M")
     (servers.data(0) / "control").touch()
     done = subprocess.run([servers.program, "move-away", servers.servers[0].config], capture_output=True, text=True, check=False)
     assert done.returncode != 0 and "cannot be renamed" in done.stderr, done.stderr
-    print("move-away explains that it cannot rename a mount point", flush=True)
 
 
-def ipv4_despite_bindv6only(servers: Chart) -> None:
-    # The setting belongs to this script's network namespace.
+def test_servers_and_clients_connect_over_ipv4_despite_bindv6only(sandbox):
+    servers = Chart(sandbox)
+    # The setting belongs to this test's network namespace.
     setting = Path("/proc/sys/net/ipv6/bindv6only")
     if not setting.exists():
-        print("skipped bindv6only, because this kernel has no IPv6", flush=True)
-        return
+        pytest.skip("needs IPv6")
     setting.write_text("1")
     servers.configure([0], "clientPortAddress=0.0.0.0")
     servers.start_until_ready(*ALL)
     for n in ALL:
         servers.write(n, f"node-{n}")
-    setting.write_text("0")
-    print("with bindv6only=1, servers and clients connect over IPv4", flush=True)
-
-
-def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    for program in ("quorate", "scheduler"):
-        parser.add_argument(program, type=lambda path: Path(path).resolve())
-    arguments = parser.parse_args()
-    enter_namespaces([])
-    for test in (rescue_from_read_only_volume, move_away_from_mount_point, ipv4_despite_bindv6only, restore_from_snapshots):
-        with Chart(arguments.quorate) as servers:
-            test(servers)
-    with Embedded(arguments.scheduler) as replicas:
-        restore_from_snapshots(replicas)
-
-
-if __name__ == "__main__":
-    main()

@@ -1,37 +1,31 @@
-#!/usr/bin/env python3
-"""Opens the admin page of a service whose work is in trouble, in a real browser.
+"""The admin page of a service whose work is in trouble, in a real browser. `--picture docs/admin-page.png` renews the manual's picture."""
 
-    tests/system/test_work_page.py target/debug/work_service [--picture docs/admin-page.png]
-
-Without namespaces, helm or Chromium, exits with 77.
-"""
-
-import argparse
 import html
 import json
 import re
-from pathlib import Path
-from typing import Any
 
 from admin_page import NAME, browse
 from ensemble import HOST
-from harness.deployments import ALL, WorkService, enter_namespaces, fetch, until
+from harness.deployments import ALL, WorkService
+from harness.sandbox import needs, until
 
 
-def work(servers: WorkService, n: int = 0) -> dict[str, Any]:
-    return json.loads(fetch(servers.http_ports[n], "/quorate/api/work") or "{}")
+def work(servers, n=0):
+    return json.loads(servers.fetch(n, "/quorate/api/work") or "{}")
 
 
-def assert_shown(dom: str, section: str, *texts: str) -> None:
+def assert_shown(dom, section, *texts):
     found = re.search(f'<section id="{section}-section">(.*?)</section>', dom, re.DOTALL)
     assert found, f"the section {section} is hidden"
     for text in texts:
-        assert text in found[1], f"{text} is not in {found[1]}"
+        assert text in found[1]
 
 
-def test(servers: WorkService, picture: Path | None) -> None:
+def test_page_shows_troubled_work_and_explains_the_move_of_a_job(sandbox, pytestconfig):
+    needs("chromium")
+    servers = WorkService(sandbox)
     servers.http_ports = [8081, 8082, 8083]
-    addresses = [f"{HOST}:{port}" for port in servers.http_ports]
+    addresses = servers.addresses()
     pages = [f"http://{address}/quorate/" for address in addresses]
     servers.start_until_ready(*ALL)
     servers.make_run_overdue()
@@ -41,26 +35,23 @@ def test(servers: WorkService, picture: Path | None) -> None:
     until("the job has failed often", lambda: sum(servers.value(n, "job_failure_count") for n in ALL) > 18)
     servers.put(0, "/nodes/troubles", '{"failing_shard": "seventeen"}')
     until("the page has the problem", lambda: len(work(servers)["others_with_problems"]) == 2 and work(servers)["queues"][0]["failed"])
-    if picture:
+    if picture := pytestconfig.option.picture:
         browse("chromium", f"--screenshot={picture}", "--window-size=1200,1010", pages[0])
 
     servers.put(0, "/refunds", NAME)
     servers.put(1, "/orders/ann", "600")
-    dom = ""
 
-    def shows_both_items() -> bool:
-        nonlocal dom
+    def page_with_both_items():
         dom = browse("chromium", "--dump-dom", pages[0] + "#/locks/ann")
-        return html.escape(NAME) in dom and "12.50" in dom
+        return html.escape(NAME) in dom and "12.50" in dom and dom
 
-    until("the page shows the failed items as text", shows_both_items)
+    dom = until("the page shows the failed items as text", page_with_both_items)
     assert "<img" not in dom and "seventeen" not in dom
     assert_shown(dom, "problems", "/troubles", "cannot be decoded", addresses[2])
     assert_shown(dom, "jobs", "running", "overdue", "returned; runs nowhere", "since 2", HOST)
     assert_shown(dom, "shards", "all owned", 'class="tile failing">17<', *addresses)
     assert_shown(dom, "tree", f"<td>holds</td><td>{addresses[1]}</td>")
     assert_shown(dom, "sessions", *addresses)
-    print("ok the page shows the problems, the jobs, the shards, the failed items and the holder of a lock")
 
     holder = work(servers)["jobs"][0]["holder"]
     killed = addresses.index(holder["replica"])
@@ -71,18 +62,3 @@ def test(servers: WorkService, picture: Path | None) -> None:
     dom = browse("chromium", "--dump-dom", pages[other])
     assert_shown(dom, "jobs", "that process has exited", holder["session"])
     assert f"older release: {holder['replica']}" in dom
-    print("ok the page explains the move of a job whose replica was killed")
-
-
-def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("work_service", type=Path)
-    parser.add_argument("--picture", type=lambda path: Path(path).resolve())
-    arguments = parser.parse_args()
-    enter_namespaces(["chromium"])
-    with WorkService(arguments.work_service.resolve()) as servers:
-        test(servers, arguments.picture)
-
-
-if __name__ == "__main__":
-    main()

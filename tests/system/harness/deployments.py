@@ -1,64 +1,27 @@
-"""Three real servers, set up as by the Helm chart or by deploy/embedded.yaml. `alerts.py` and `volumes.py` get their servers from here.
+"""Three real servers, set up as by the Helm chart or by deploy/embedded.yaml.
 
-Each server has a tmpfs of the size that its volume claim asks for. The servers run in new mount and network namespaces.
+Each server has a tmpfs of the size that its volume claim asks for.
 """
 
 import os
 import re
 import shutil
-import subprocess
-import sys
 import tempfile
 import time
-import urllib.request
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Iterable
+from collections.abc import Iterable
 from pathlib import Path
-from typing import Any, Self
+from typing import Any
 
-import yaml
+import yaml  # type: ignore[import-untyped]
 from ensemble import HOST, Server, free_ports
 from wire import Session
 
-DEPLOY = Path(__file__).resolve().parents[3] / "deploy"
+from harness.namespaces import needs_namespaces
+from harness.sandbox import DEPLOY, Process, Sandbox, kill, needs, run, until
+from harness.web import fetch
+
 ALL = range(3)
-# Ends a test that hangs. It is no requirement for the speed of the servers.
-PATIENCE = 180
-
-
-def enter_namespaces(tools: list[str]) -> None:
-    """Runs this script again in new namespaces, unless it is in them. Exits with 77 if they or one of the `tools` are missing."""
-    if os.environ.get("IS_IN_NAMESPACES"):
-        run("ip", "link", "set", "lo", "up")
-        return
-    os.environ["PATH"] += ":/usr/sbin:/sbin"
-    unshare = ["unshare", "--mount", "--net", *(["--map-root-user"] if os.getuid() else [])]
-    if not all(map(shutil.which, ["unshare", "ip", "helm", *tools])) or subprocess.run([*unshare, "true"], check=False).returncode:
-        sys.exit(77)
-    os.execvpe("unshare", [*unshare, sys.executable, *sys.argv], {**os.environ, "IS_IN_NAMESPACES": "1"})
-
-
-def run(*command: str | Path, cwd: Path | None = None) -> str:
-    done = subprocess.run(command, cwd=cwd, capture_output=True, text=True, check=False)
-    assert done.returncode == 0, f"{command}: {done.stdout}{done.stderr}"
-    return done.stdout
-
-
-def until(what: str, condition: Callable[[], object]) -> None:
-    deadline = time.monotonic() + PATIENCE
-    while not condition():
-        assert time.monotonic() < deadline, f"timed out while waiting until {what}"
-        time.sleep(0.1)
-
-
-def fetch(port: int, path: str, data: bytes | None = None) -> str | None:
-    """Returns the body of a successful response. With `data`, the request is a PUT."""
-    request = urllib.request.Request(f"http://{HOST}:{port}{path}", data, method="GET" if data is None else "PUT")
-    try:
-        with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(request, timeout=30) as response:
-            return response.read().decode()
-    except OSError:
-        return None
 
 
 def stateful_set(manifests: str) -> dict[str, Any]:
@@ -66,33 +29,20 @@ def stateful_set(manifests: str) -> dict[str, Any]:
 
 
 class Deployment(ABC):
-    """The servers 0, 1 and 2. Leaving the `with` block kills them, and prints their logs after a failure."""
+    """The servers 0, 1 and 2."""
 
-    kind: str
-
-    def __init__(self, program: Path, manifest: dict[str, Any]) -> None:
-        self.program, self.name, self.pod = program, manifest["metadata"]["name"], manifest["spec"]["template"]
+    def __init__(self, sandbox: Sandbox, program: str, manifest: dict[str, Any]) -> None:
+        needs_namespaces()
+        self.sandbox, self.program = sandbox, sandbox.program(program)
+        self.name, self.pod = manifest["metadata"]["name"], manifest["spec"]["template"]
         self.container = self.pod["spec"]["containers"][0]
         self.variables = {variable["name"]: variable.get("value") for variable in self.container["env"]}
         self.metrics_path = self.pod["metadata"]["annotations"].get("prometheus.io/path", "/metrics")
         self.http_ports = free_ports(3)
-        self.processes: dict[int, subprocess.Popen[bytes]] = {}
-        self.folder = Path(tempfile.mkdtemp(prefix="quorate-"))
-        # The volumes are mounted below this one, so that one call unmounts them all.
-        run("mount", "-t", "tmpfs", "tmpfs", self.folder)
+        self.processes: dict[int, Process] = {}
         size = manifest["spec"]["volumeClaimTemplates"][0]["spec"]["resources"]["requests"]["storage"]
         for n in ALL:
             self.mount(self.volume(n), size.removesuffix("i"))
-
-    def __enter__(self) -> Self:
-        return self
-
-    def __exit__(self, failure: object, *_: object) -> None:
-        self.kill(*self.processes)
-        for n in ALL if failure else ():
-            print(f"the log of {self.kind} {n}:", *self.log(n).splitlines()[-20:], sep="\n")
-        run("umount", "--recursive", self.folder)
-        self.folder.rmdir()
 
     @abstractmethod
     def command(self, n: int) -> tuple[list[str | Path], dict[str, str]]:
@@ -107,18 +57,23 @@ class Deployment(ABC):
         """Writes through a server, and returns once that is acknowledged."""
 
     def home(self, n: int) -> Path:
-        return self.folder / str(n)
+        return self.sandbox.folder / str(n)
 
     def volume(self, n: int) -> Path:
         return self.home(n) / "data"
 
     def mount(self, path: Path, size: str) -> None:
         path.mkdir(parents=True)
-        run("mount", "-t", "tmpfs", "-o", f"size={size}", "tmpfs", path)
+        self.sandbox.mount("-t", "tmpfs", "-o", f"size={size}", "tmpfs", at=path)
 
     def log(self, n: int) -> str:
-        file = self.home(n) / "log"
-        return file.read_text() if file.exists() else ""
+        return self.sandbox.log(f"server-{n}")
+
+    def addresses(self) -> list[str]:
+        return [f"{HOST}:{port}" for port in self.http_ports]
+
+    def fetch(self, n: int, path: str, data: bytes | None = None) -> str | None:
+        return fetch(f"http://{self.addresses()[n]}{path}", data, timeout=30)
 
     def labels(self, n: int) -> dict[str, str]:
         """Returns the labels that the job for annotated pods gives a server's series, in Prometheus' own chart."""
@@ -131,25 +86,21 @@ class Deployment(ABC):
     def start(self, *servers: int) -> None:
         for n in servers:
             command, variables = self.command(n)
-            with (self.home(n) / "log").open("ab") as log:
-                self.processes[n] = subprocess.Popen(command, cwd=self.home(n), env=variables, stdout=log, stderr=log)
+            self.processes[n] = self.sandbox.start(f"server-{n}", *command, cwd=self.home(n), env=variables)
 
     def kill(self, *servers: int) -> None:
-        for n in servers:
-            self.processes[n].kill()
-        for n in servers:
-            self.processes.pop(n).wait()
+        kill(*map(self.processes.pop, servers))
 
     def is_ready(self, n: int) -> bool:
         assert self.processes[n].poll() is None, f"server {n} has exited"
-        return fetch(self.http_ports[n], self.container["readinessProbe"]["httpGet"]["path"]) is not None
+        return self.fetch(n, self.container["readinessProbe"]["httpGet"]["path"]) is not None
 
     def start_until_ready(self, *servers: int) -> None:
         self.start(*servers)
         until("the running servers are ready", lambda: all(map(self.is_ready, self.processes)))
 
     def metrics(self, n: int) -> str | None:
-        return fetch(self.http_ports[n], self.metrics_path)
+        return self.fetch(n, self.metrics_path)
 
     def value(self, n: int, metric: str) -> float:
         """Returns the largest value of a metric, or 0 if the server does not export it."""
@@ -161,7 +112,7 @@ class Deployment(ABC):
 
     def snapshot(self, n: int) -> Path:
         """Copies the volume of a server that is not writing."""
-        return shutil.copytree(self.volume(n), Path(tempfile.mkdtemp(dir=self.folder)) / "snapshot")
+        return shutil.copytree(self.volume(n), Path(tempfile.mkdtemp(dir=self.sandbox.folder)) / "snapshot")
 
     def restore(self, n: int, snapshot: Path) -> None:
         run("find", self.volume(n), "-mindepth", "1", "-delete")
@@ -184,10 +135,9 @@ class Deployment(ABC):
 class Chart(Deployment):
     """The `quorate` binary, with the settings of the chart."""
 
-    kind = "binary"
-
-    def __init__(self, program: Path) -> None:
-        super().__init__(program, stateful_set(run("helm", "template", "zk", DEPLOY / "chart")))
+    def __init__(self, sandbox: Sandbox) -> None:
+        needs("helm")
+        super().__init__(sandbox, "quorate", stateful_set(run("helm", "template", "zk", DEPLOY / "chart")))
         self.servers = [Server(str(self.home(n)), n + 1) for n in ALL]
         self.configure(ALL)
 
@@ -218,32 +168,31 @@ class Chart(Deployment):
 class Embedded(Deployment):
     """The example `scheduler`, with the settings of deploy/embedded.yaml."""
 
-    kind = "embedded"
-
-    def __init__(self, program: Path) -> None:
-        super().__init__(program, stateful_set((DEPLOY / "embedded.yaml").read_text()))
+    def __init__(self, sandbox: Sandbox, program: str = "examples/scheduler") -> None:
+        super().__init__(sandbox, program, stateful_set((DEPLOY / "embedded.yaml").read_text()))
         secret = os.urandom(32).hex()
         for n in ALL:
             (self.home(n) / "secret").write_text(secret)
 
     def command(self, n: int) -> tuple[list[str | Path], dict[str, str]]:
-        addresses = [f"{HOST}:{port}" for port in self.http_ports]
+        addresses = self.addresses()
         return [self.program, addresses[n], *addresses], {name: self.variables[name] for name in ("DATA_DIR", "RUST_LOG")}
 
     def data(self, n: int) -> Path:
         return self.home(n) / self.variables["DATA_DIR"]
 
     def write(self, n: int, name: str) -> None:
-        until("a job is accepted", lambda: fetch(self.http_ports[n], f"/jobs/{name}", b"job") is not None)
+        until("a job is accepted", lambda: self.fetch(n, f"/jobs/{name}", b"job") is not None)
 
 
 class WorkService(Embedded):
     """The tool `work_service`, with the same settings."""
 
-    kind = "work"
+    def __init__(self, sandbox: Sandbox) -> None:
+        super().__init__(sandbox, "work_service")
 
     def put(self, n: int, route: str, body: str = "") -> None:
-        until(f"{route} succeeds", lambda: fetch(self.http_ports[n], route, body.encode()) is not None)
+        until(f"{route} succeeds", lambda: self.fetch(n, route, body.encode()) is not None)
 
     def make_run_overdue(self) -> None:
         until("the first run is complete", lambda: self.value(0, "work_job_due_time") > time.time())

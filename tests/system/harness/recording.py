@@ -5,28 +5,28 @@ The rules wait for minutes or hours. So each scrape stands for one minute, howev
 
 import json
 import re
-import tempfile
 import time
 from collections import defaultdict
 from collections.abc import Callable
 from pathlib import Path
 
-from harness.deployments import DEPLOY, run
+from harness.deployments import Deployment
+from harness.sandbox import DEPLOY, run
 
 RULES = (DEPLOY / "monitoring/alerts.yaml").read_text()
 SAMPLE = re.compile(r"^(\w+)(?:\{(.*)\})? (\S+)$", re.MULTILINE)
 
 
 class Recording:
-    def __init__(self) -> None:
-        self.began, self.minutes = int(time.time()), 0
+    def __init__(self, servers: Deployment) -> None:
+        self.servers, self.began, self.minutes = servers, int(time.time()), 0
         # The value of each series in each minute.
         self.series: dict[str, dict[int, float]] = defaultdict(dict)
 
-    def add(self, targets: list[tuple[dict[str, str], str | None]]) -> None:
-        """Adds a minute. Each target has its labels, and the text of its metrics unless it is down."""
-        for labels, text in targets:
-            of_target = [f'{name}="{value}"' for name, value in labels.items()]
+    def add(self, targets: dict[int, str | None]) -> None:
+        """Adds a minute. Each server that is a target has the text of its metrics, or `None` if it is down."""
+        for n, text in targets.items():
+            of_target = [f'{name}="{value}"' for name, value in self.servers.labels(n).items()]
             for name, own, value in [("up", "", int(text is not None)), *SAMPLE.findall(text or "")]:
                 self.series[f"{name}{{{','.join(filter(None, [own, *of_target]))}}}"][self.minutes] = float(value)
         self.minutes += 1
@@ -52,14 +52,10 @@ class Recording:
         expected = [(f"count({query}) > bool 0", [{"labels": "{}", "value": 1}]) for query in non_empty] + [(query, []) for query in empty]
         checks = [{"expr": query, "eval_time": f"{self.minutes - 1}m", "exp_samples": samples} for query, samples in expected]
         test = {"interval": "1m", "input_series": series, "promql_expr_test": checks}
-        with tempfile.TemporaryDirectory() as folder:
-            # The clock of promtool starts in 1970.
-            Path(folder, "rules.yaml").write_text(RULES.replace("time()", f"(time() + {self.began})"))
-            Path(folder, "test.json").write_text(json.dumps({"rule_files": ["rules.yaml"], "evaluation_interval": "1m", "tests": [test]}))
-            run("promtool", "test", "rules", "test.json", cwd=Path(folder))
-
-    def assert_firing(self, *alerts: str) -> None:
-        self.assert_results([f'ALERTS{{alertname="{alert}",alertstate="firing"}}' for alert in alerts], [])
+        # The clock of promtool starts in 1970.
+        Path("rules.yaml").write_text(RULES.replace("time()", f"(time() + {self.began})"))
+        Path("test.json").write_text(json.dumps({"rule_files": ["rules.yaml"], "evaluation_interval": "1m", "tests": [test]}))
+        run("promtool", "test", "rules", "test.json")
 
     def assert_quiet(self) -> None:
         """Checks that no alert was even pending in any minute."""
