@@ -28,7 +28,7 @@ upgrade() {
         done
     fi
     [ -x "$old/replicas" ] || return 0
-    python3 tests/system/test_upgrade_replicas.py --old "$old/replicas" --new target/debug/examples/replicas || status=$?
+    .ci/pytest tests/system/test_upgrade_replicas.py --old-programs "$old" || status=$?
     [ $status != 77 ] || { echo 'SKIPPED: replicas with seeds (need namespaces and iproute2)'; return 0; }
     return $status
 }

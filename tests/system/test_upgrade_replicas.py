@@ -1,16 +1,9 @@
-#!/usr/bin/env python3
-"""Runs replicas with seeds of two releases in one ensemble, while a client writes.
+"""The example `replicas` of two releases in one ensemble, while a client writes. `scripts/upgrade.sh` builds the old one from git."""
 
-    tests/system/test_upgrade_replicas.py --old OTHER/replicas --new target/debug/examples/replicas
-
-Both programs are the example `replicas`; `scripts/upgrade.sh` builds the old one from git. After each part, three replicas must vote,
-and every replica must have all acknowledged writes. `replica_network.py` describes the machines.
-"""
-
-import argparse
 from pathlib import Path
 
-from harness.replica_network import Network, isolate
+import pytest
+from harness.replica_network import Network
 
 
 def restart(network, name, program):
@@ -26,7 +19,11 @@ def restart_all(network, program, is_leader_first):
         restart(network, name, program)
 
 
-def run(network, old, new):
+def test_upgrades_downgrades_and_mixed_releases_keep_all_writes(sandbox, pytestconfig):
+    if not pytestconfig.option.old_programs:
+        pytest.skip("needs --old-programs")
+    network = Network(sandbox)
+    old, new = Path(pytestconfig.option.old_programs, "replicas"), network.program
     network.add(*"abc", program=old)
     network.begin_writes()
 
@@ -53,16 +50,3 @@ def run(network, old, new):
 
     restart_all(network, new, is_leader_first=True)
     network.check("upgrade with an observer, the leader first")
-
-
-def main():
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--old", required=True, type=Path)
-    parser.add_argument("--new", required=True, type=Path)
-    arguments = parser.parse_args()
-    with Network(isolate() / "upgrade", arguments.new) as network:
-        run(network, str(arguments.old.resolve()), network.program)
-
-
-if __name__ == "__main__":
-    main()
