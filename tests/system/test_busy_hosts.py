@@ -1,94 +1,62 @@
-#!/usr/bin/env python3
-"""Overloads the runtimes of real replicas, on a port of their own and in their HTTP port.
+"""Replicas whose async runtimes are overloaded, with their links on a dedicated port and in their HTTP port."""
 
-    tests/system/test_busy_hosts.py target/debug/busy_service [--seconds 60] [--rounds 10] [--links tcp http]
-
-Busy hosts must cause no election and stop no shard. A host that hangs must lose its shards. Busy replicas without persistent disks
-must keep their quorum when seven of ten end at once, and all voters are among those.
-"""
-
-import argparse
-import subprocess
 import tempfile
 import time
-from contextlib import ExitStack
 
-from test_behind_haproxy import PATIENCE, free_addresses, until
+import pytest
+from harness.sandbox import free_addresses, stop, until
 
 SESSION_TIMEOUT = 10
 
 
-class Service(ExitStack):
-    def __init__(self, program, links):
-        super().__init__()
-        self.command, self.addresses, self.running = [program, links], free_addresses(10), {}
+class Service:
+    def __init__(self, sandbox, links):
+        self.sandbox, self.links, self.addresses, self.running = sandbox, links, free_addresses(10), {}
 
     def scale_to(self, count):
         new = [address for address in self.addresses if address not in self.running][: count - len(self.running)]
         for address in new:
-            command = [*self.command, self.enter_context(tempfile.TemporaryDirectory()), address, *self.addresses]
-            process = self.enter_context(subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True))
-            self.callback(process.kill)
-            self.running[address] = process
+            command = [self.sandbox.program("busy_service"), self.links, tempfile.mkdtemp(dir=self.sandbox.folder), address]
+            self.running[address] = self.sandbox.start("replicas", *command, *self.addresses, answers=True)
         until("all are ready", lambda: all(self.each("ready")))
         return new
 
     def ask(self, address, command=""):
-        process = self.running[address]
-        print(command, file=process.stdin, flush=True)
-        return {name: int(value) for name, value in (part.split("=") for part in process.stdout.readline().split())}
+        return {name: int(value) for name, value in (part.split("=") for part in self.running[address].ask(command).split())}
 
     def each(self, name, command=""):
         return [self.ask(address, command).get(name, 0) for address in self.running]
 
 
-def overload(service, seconds):
+@pytest.fixture(params=["tcp", "http"])
+def service(request, sandbox):
+    return Service(sandbox, request.param)
+
+
+def test_busy_hosts_cause_no_election_and_stop_no_shard(service, is_long):
     service.scale_to(3)
     until("each has four shards", lambda: service.each("shards") == [4, 4, 4])
     before = service.each("epoch"), service.each("ended", "busy")
-    time.sleep(seconds)
-    after = service.each("epoch"), service.each("ended")
-    assert after == before, f"the epochs and the ended shards were {before}, and are {after}"
-    return f"no election and no stopped shard in {seconds} s"
+    time.sleep(60 if is_long else 20)
+    assert (service.each("epoch"), service.each("ended")) == before
 
 
-def hang(service):
+def test_host_that_hangs_loses_its_shards(service):
     first, *_ = service.scale_to(3)
     until("each has four shards", lambda: service.each("shards") == [4, 4, 4])
     began = time.monotonic()
     service.ask(first, "hang")
     until("the others have all shards", lambda: service.each("shards")[1:] == [6, 6])
-    return f"a host that hangs loses its shards after {(time.monotonic() - began) / SESSION_TIMEOUT:.1f} session timeouts"
+    print(f"the shards moved after {(time.monotonic() - began) / SESSION_TIMEOUT:.1f} session timeouts")
 
 
-def scale_down(service, rounds):
-    longest = 0.0
-    for _ in range(rounds):
+def test_quorum_survives_when_seven_of_ten_busy_replicas_stop_with_all_voters(service, is_long):
+    for _ in range(10 if is_long else 2):
         for address in service.scale_to(10):
             service.ask(address, "busy")
         time.sleep(2)
-        ending = [service.running.pop(address) for address in sorted(service.running, key=lambda it: service.ask(it)["votes"])[3:]]
+        leaving = sorted(service.running, key=lambda address: service.ask(address)["votes"])[3:]
         began = time.monotonic()
-        for process in ending:
-            process.terminate()
-        assert [process.wait(PATIENCE) for process in ending] == [0] * 7
-        longest = max(longest, time.monotonic() - began)
+        stop(*map(service.running.pop, leaving))
+        print(f"the stop took {time.monotonic() - began:.1f} s")
         until("the three others vote and serve", lambda: all(service.each("votes") + service.each("ready")))
-    return f"the quorum has survived {rounds} times 10 → 3; the longest stop took {longest:.1f} s"
-
-
-def main():
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("program")
-    parser.add_argument("--seconds", type=int, default=60)
-    parser.add_argument("--rounds", type=int, default=10)
-    parser.add_argument("--links", nargs="+", default=["tcp", "http"])
-    arguments = parser.parse_args()
-    for links in arguments.links:
-        for scenario in [lambda it: overload(it, arguments.seconds), hang, lambda it: scale_down(it, arguments.rounds)]:
-            with Service(arguments.program, links) as service:
-                print(f"{links}: {scenario(service)}", flush=True)
-
-
-if __name__ == "__main__":
-    main()
