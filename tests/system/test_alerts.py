@@ -270,6 +270,7 @@ def test_certificate_of_a_service_is_reported_once_its_renewal_is_due(sandbox):
             return texts.count("\nserving 1") == 3 and "\nsynced_followers 2" in texts and "\ncertificate_expiry 0" not in texts
 
         until("the replicas serve", is_healthy)
+        until("all shards have owners", lambda: all(re.search(r"\nwork_shards_unowned{.*} 0\n", text) for text in scrape().values()))
         recording = Recording(servers)
         for _ in range(3):
             recording.add(scrape())
