@@ -3,14 +3,15 @@
 import asyncio
 import math
 import os
-from contextlib import suppress
+from collections.abc import AsyncIterator, Collection
+from contextlib import asynccontextmanager, suppress
 from itertools import pairwise
 from time import monotonic
 
 from clients import FAILURES, Client
 from faults import Fault
 from network import SERVERS
-from servers import PATIENCE, Failed, running
+from servers import PATIENCE, Ensemble, Failed, running
 from systems import System
 
 VALUE = os.urandom(3000)
@@ -65,24 +66,30 @@ async def observe(writers: list[Writer], seconds: float) -> float:
             return longest
 
 
+@asynccontextmanager
+async def steady_load(ensemble: Ensemble, writers: Collection[Writer]) -> AsyncIterator[int]:
+    """Runs the writers. Yields the leader as soon as their writes are steady."""
+    tasks = [asyncio.create_task(writer.run()) for writer in writers]
+    try:
+        deadline = monotonic() + PATIENCE
+        while not (all(writer.is_steady() for writer in writers) and (leader := await ensemble.leader())):
+            if monotonic() > deadline:
+                raise Failed(f"writes to {ensemble.system.name} pause even without a fault; use an idle machine")
+            await asyncio.sleep(0.1)
+        yield leader
+    finally:
+        for task in tasks:
+            task.cancel()
+            # A writer that has crashed raises its error here, and does not pass for an outage.
+            with suppress(asyncio.CancelledError):
+                await task
+
+
 async def measure(system: System, fault: Fault) -> float:
     """Returns the longest pause at a healthy server of a new ensemble. Infinity means "no end"."""
-    async with running(system) as ensemble:
-        writers = {server: Writer(system.client(server)) for server in SERVERS}
-        tasks = [asyncio.create_task(writer.run()) for writer in writers.values()]
-        try:
-            deadline = monotonic() + PATIENCE
-            while not (all(writer.is_steady() for writer in writers.values()) and (leader := await ensemble.leader())):
-                if monotonic() > deadline:
-                    raise Failed(f"writes to {system.name} pause even without a fault; use an idle machine")
-                await asyncio.sleep(0.1)
-            followers = [server for server in SERVERS if server != leader]
-            await asyncio.to_thread(fault.inject, ensemble, leader, followers[0])
-            measured = followers[:1] if fault.measures_one_follower else followers
-            return await observe([writers[server] for server in measured], fault.seconds)
-        finally:
-            for task in tasks:
-                task.cancel()
-                # A writer that has crashed raises its error here, and does not pass for an outage.
-                with suppress(asyncio.CancelledError):
-                    await task
+    writers = {server: Writer(system.client(server)) for server in SERVERS}
+    async with running(system) as ensemble, steady_load(ensemble, writers.values()) as leader:
+        followers = [server for server in SERVERS if server != leader]
+        await asyncio.to_thread(fault.inject, ensemble, leader, followers[0])
+        measured = followers[:1] if fault.measures_one_follower else followers
+        return await observe([writers[server] for server in measured], fault.seconds)

@@ -1,12 +1,16 @@
 """The results as a Markdown table, and as a chart in the style of `benches/ensemble`."""
 
 import math
+from collections.abc import Callable
 from statistics import median
+from typing import TypeVar
 
 from outage import LIMIT
 
 # The pause of each round in seconds, by the fault's title and then by the system's name.
 Results = dict[str, dict[str, list[float]]]
+# What one round has measured for one cell of a table.
+Sample = TypeVar("Sample")
 
 # Both colours are readable on a light and on a dark page.
 GREY, BLUE = "#737b85", "#2678e8"
@@ -22,10 +26,10 @@ def cell(rounds: list[float]) -> str:
     return low if low == high else f"{duration(median(rounds))} ({low} to {high})"
 
 
-def table(results: Results) -> str:
+def table(heading: str, results: dict[str, dict[str, list[Sample]]], cell: Callable[[list[Sample]], str]) -> str:
     names = list(next(iter(results.values())))
     rows = [f"| {title} | {' | '.join(map(cell, systems.values()))} |" for title, systems in results.items()]
-    return "\n".join([f"| longest pause of writes | {' | '.join(names)} |", "|---|" + "--:|" * len(names), *rows])
+    return "\n".join([f"| {heading} | {' | '.join(names)} |", "|---|" + "--:|" * len(names), *rows])
 
 
 def bar(row: int, name: str, seconds: float, longest: float) -> str:

@@ -70,7 +70,7 @@ def compare(options: argparse.Namespace) -> None:
         print(f"round {number}, {name}, {system.name}: {report.duration(pause)}", file=sys.stderr)
     rounds = "One round" if options.rounds == 1 else f"Medians of {options.rounds} rounds"
     caption = f"{versions}. Three servers, with a timeout of 1 s for a silent leader. {rounds}."
-    print(f"{report.table(results)}\n\n{caption}")
+    print(report.table("longest pause of writes", results, report.cell), caption, sep="\n\n")
     if options.plot:
         options.plot.write_text(report.chart(results, caption))
 
