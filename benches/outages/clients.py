@@ -19,6 +19,8 @@ CREATE, SET_DATA, NODE_EXISTS = 1, 5, -110
 class Client(Protocol):
     """A client that writes to one key."""
 
+    disconnections: int
+
     async def create(self) -> None: ...
     async def write(self, value: bytes) -> None: ...
     def close(self) -> None: ...
@@ -43,6 +45,9 @@ async def post(host: str, path: str, fields: dict[str, str]) -> Any:
 
 
 class EtcdClient:
+    # No connection outlasts its request.
+    disconnections = 0
+
     def __init__(self, host: str, key: str) -> None:
         self.host, self.key = host, base64.b64encode(key.encode()).decode()
 

@@ -27,23 +27,35 @@ class Writer:
     def __init__(self, client: Client) -> None:
         self.client = client
         self.acknowledged: list[float] = []
+        self.in_flight: set[asyncio.Task[None]] = set()
+        self.failures = 0
 
-    async def run(self) -> None:
+    async def run(self, delay: float) -> None:
         try:
+            await asyncio.sleep(delay)
             async with asyncio.TaskGroup() as writes:
                 while True:
                     due = monotonic() + INTERVAL
+                    write = writes.create_task(self._write())
+                    self.in_flight.add(write)
+                    write.add_done_callback(self.in_flight.discard)
                     # A retry does not cancel the earlier write. Otherwise, slow writes would look like none at all.
-                    await asyncio.wait([writes.create_task(self._write())], timeout=RETRY_AFTER)
+                    await asyncio.wait([write], timeout=RETRY_AFTER)
                     await asyncio.sleep(due - monotonic())
         finally:
             self.client.close()
 
     async def _write(self) -> None:
-        with suppress(*FAILURES):
+        try:
             async with asyncio.timeout(LIMIT):
                 await self.client.write(VALUE)
             self.acknowledged.append(monotonic())
+        except FAILURES:
+            self.failures += 1
+
+    def errors(self) -> int:
+        """Counts failed writes and disconnections. A disconnection between two writes may fail neither of them."""
+        return self.failures + self.client.disconnections
 
     def longest_pause(self, since: float) -> float:
         """Returns the longest time between two acknowledgements that ends after `since`. Includes a pause that still lasts."""
@@ -69,7 +81,8 @@ async def observe(writers: list[Writer], seconds: float) -> float:
 @asynccontextmanager
 async def steady_load(ensemble: Ensemble, writers: Collection[Writer]) -> AsyncIterator[int]:
     """Runs the writers. Yields the leader as soon as their writes are steady."""
-    tasks = [asyncio.create_task(writer.run()) for writer in writers]
+    # The writers take turns, so that a fault finds writes in different stages.
+    tasks = [asyncio.create_task(writer.run(INTERVAL * index / len(writers))) for index, writer in enumerate(writers)]
     try:
         deadline = monotonic() + PATIENCE
         while not (all(writer.is_steady() for writer in writers) and (leader := await ensemble.leader())):

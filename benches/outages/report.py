@@ -17,13 +17,13 @@ GREY, BLUE = "#737b85", "#2678e8"
 PANEL_WIDTH, BAR_START, BAR_WIDTH, ROW_HEIGHT = 381, 77, 210, 19
 
 
-def duration(seconds: float) -> str:
-    return "no end" if math.isinf(seconds) else f"{seconds:.1f} s"
+def duration(seconds: float, decimals: int = 1) -> str:
+    return "no end" if math.isinf(seconds) else f"{seconds:.{decimals}f} s"
 
 
-def cell(rounds: list[float]) -> str:
-    low, high = duration(min(rounds)), duration(max(rounds))
-    return low if low == high else f"{duration(median(rounds))} ({low} to {high})"
+def cell(rounds: list[float], decimals: int = 1) -> str:
+    low, high = duration(min(rounds), decimals), duration(max(rounds), decimals)
+    return low if low == high else f"{duration(median(rounds), decimals)} ({low} to {high})"
 
 
 def table(heading: str, results: dict[str, dict[str, list[Sample]]], cell: Callable[[list[Sample]], str]) -> str:

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Measures how long writes pause after a fault, in ZooKeeper, etcd and quorate. README.md has the method."""
+"""Measures what clients notice of a fault, in ZooKeeper, etcd and quorate. README.md has the method."""
 
 import argparse
 import asyncio
@@ -7,7 +7,9 @@ import sys
 from collections.abc import Collection
 from itertools import product
 from pathlib import Path
+from typing import Any
 
+import elections
 import network
 import outage
 import report
@@ -15,6 +17,9 @@ import steady
 from faults import FAULTS
 from servers import Failed
 from systems import Etcd, Quorate, System, ZooKeeper
+
+# Each module has the table's `HEADING`, quorate's `SETTING` for the scenario, `measure` for one round, and `cell` to format rounds.
+SCENARIOS = {"elections": elections}
 
 
 def add_list(parser: argparse.ArgumentParser, option: str, known: Collection[str]) -> None:
@@ -37,6 +42,7 @@ def parse_options() -> argparse.Namespace:
     mode = parser.add_mutually_exclusive_group()
     mode.add_argument("--plot", type=Path, metavar="FILE", help="write an SVG chart")
     mode.add_argument("--steady", type=float, metavar="MINUTES", help="quorate only: no faults, writes of 1 MB; fail after an election")
+    mode.add_argument("--scenario", choices=SCENARIOS, help="measure this instead of the faults; quorate also runs with a setting for it")
     options = parser.parse_args()
     if options.rounds < 1 or not (options.steady is None or options.steady > 0):
         parser.error("--rounds and --steady must be above 0")
@@ -75,6 +81,19 @@ def compare(options: argparse.Namespace) -> None:
         options.plot.write_text(report.chart(results, caption))
 
 
+def compare_in_scenario(options: argparse.Namespace) -> None:
+    scenario, systems = SCENARIOS[options.scenario], installed_systems(options)
+    versions = ", ".join(system.version() for system in systems)
+    if "quorate" in options.systems:
+        systems.append(Quorate(options.program, scenario.SETTING))
+    results: dict[str, dict[str, list[Any]]] = {}
+    for number, system in product(range(1, options.rounds + 1), systems):
+        for title, sample in asyncio.run(scenario.measure(system)).items():
+            results.setdefault(title, {}).setdefault(system.name, []).append(sample)
+            print(f"round {number}, {title}, {system.name}: {scenario.cell([sample])}", file=sys.stderr)
+    print(report.table(scenario.HEADING, results, scenario.cell), f"{versions}. Rounds: {options.rounds}.", sep="\n\n")
+
+
 def main() -> None:
     options = parse_options()
     network.isolate()
@@ -83,6 +102,8 @@ def main() -> None:
             system = Quorate(options.program)
             print(system.version())
             asyncio.run(steady.check(system, options.steady))
+        elif options.scenario:
+            compare_in_scenario(options)
         else:
             compare(options)
     except Failed as error:

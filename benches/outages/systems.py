@@ -69,8 +69,12 @@ class Quorate(ZooKeeperLike):
     name = "quorate"
     settings = ZOO_CFG + "leaderGivesWay=true\nquorumInsecureTrustedNetwork=true\n"
 
-    def __init__(self, program: str) -> None:
+    def __init__(self, program: str, setting: str | None = None) -> None:
+        """Uses the binary `program`, and turns on `setting` at all servers."""
         self.server_command, self.version_command = [program, "server"], [program, "--version"]
+        if setting:
+            self.name += f" with `{setting}`"
+            self.settings += f"{setting}=true\n"
 
 
 class ZooKeeper(ZooKeeperLike):
