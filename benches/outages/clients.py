@@ -14,6 +14,8 @@ HANDSHAKE_TIMEOUT = 1.0
 # What a failed request raises. `TimeoutError` is an `OSError`.
 FAILURES = (OSError, EOFError)
 CREATE, SET_DATA, NODE_EXISTS = 1, 5, -110
+# The event loop has only weak references to tasks, and a client may be dropped before its receiver has ended.
+RECEIVERS: set[asyncio.Task[None]] = set()
 
 
 class Client(Protocol):
@@ -112,6 +114,8 @@ class ZooKeeperClient:
             writer.close()
             raise
         self.writer, self.receiver = writer, asyncio.create_task(self._receive(reader))
+        RECEIVERS.add(self.receiver)
+        self.receiver.add_done_callback(RECEIVERS.discard)
         return writer
 
     async def _receive(self, reader: asyncio.StreamReader) -> None:
