@@ -13,13 +13,14 @@ import elections
 import network
 import outage
 import report
+import slow_disk
 import steady
 from faults import FAULTS
 from servers import Failed
 from systems import Etcd, Quorate, System, ZooKeeper
 
 # Each module has the table's `HEADING`, quorate's `SETTING` for the scenario, `measure` for one round, and `cell` to format rounds.
-SCENARIOS = {"elections": elections}
+SCENARIOS = {"elections": elections, "slow-disk": slow_disk}
 
 
 def add_list(parser: argparse.ArgumentParser, option: str, known: Collection[str]) -> None:

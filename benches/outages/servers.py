@@ -62,15 +62,19 @@ def server_process(system: System, server: int, folder: Path, prefix: list[str])
 
 
 @asynccontextmanager
-async def running(system: System, offload: bool = False) -> AsyncIterator[Ensemble]:
-    """Yields a new ensemble in which all servers accept writes. Its logs stay only after a failure."""
+async def running(system: System, offload: bool = False, wrappers: dict[int, list[str]] | None = None) -> AsyncIterator[Ensemble]:
+    """Yields a new ensemble in which all servers accept writes. Its logs stay only after a failure.
+
+    `wrappers` has a prefix for the commands of some servers.
+    """
     folder, ensemble = Path(tempfile.mkdtemp(prefix="quorate-outages-")), Ensemble(system)
     network.drop([])
     try:
         with ExitStack() as cleanup:
             prefixes = {server: cleanup.enter_context(network.namespace(server, offload)) for server in network.SERVERS}
             for server, prefix in prefixes.items():
-                ensemble.processes[server] = cleanup.enter_context(server_process(system, server, folder, prefix))
+                wrapper = (wrappers or {}).get(server, [])
+                ensemble.processes[server] = cleanup.enter_context(server_process(system, server, folder, prefix + wrapper))
             for server in network.SERVERS:
                 await ensemble.create_key(server)
             yield ensemble
