@@ -94,7 +94,7 @@ class ZooKeeperClient:
 
     async def _call(self, operation: int, record: bytes) -> None:
         async with self.connecting, asyncio.timeout(HANDSHAKE_TIMEOUT):
-            writer = self.writer or await self._connect()
+            writer = self.writer or await self.connect()
         self.xid += 1
         reply: asyncio.Future[int] = asyncio.Future()
         self.in_flight.append(reply)
@@ -102,7 +102,8 @@ class ZooKeeperClient:
         if (error := await reply) not in (0, NODE_EXISTS):
             raise OSError(f"the server refuses the request with the error {error}")
 
-    async def _connect(self) -> asyncio.StreamWriter:
+    async def connect(self) -> asyncio.StreamWriter:
+        """Opens a connection, and starts or resumes the session. The client must not be connected."""
         reader, writer = await asyncio.open_connection(self.host, PORT)
         try:
             writer.write(with_length(struct.pack(">iqiq", 0, 0, SESSION_TIMEOUT_MS, self.session) + with_length(self.password) + b"\0"))

@@ -12,6 +12,7 @@ from typing import Any
 import elections
 import network
 import outage
+import reconnect
 import report
 import slow_disk
 import steady
@@ -20,7 +21,7 @@ from servers import Failed
 from systems import Etcd, Quorate, System, ZooKeeper
 
 # Each module has the table's `HEADING`, quorate's `SETTING` for the scenario, `measure` for one round, and `cell` to format rounds.
-SCENARIOS = {"elections": elections, "slow-disk": slow_disk}
+SCENARIOS = {"elections": elections, "slow-disk": slow_disk, "reconnect": reconnect}
 
 
 def add_list(parser: argparse.ArgumentParser, option: str, known: Collection[str]) -> None:
@@ -92,6 +93,8 @@ def compare_in_scenario(options: argparse.Namespace) -> None:
         for title, sample in asyncio.run(scenario.measure(system)).items():
             results.setdefault(title, {}).setdefault(system.name, []).append(sample)
             print(f"round {number}, {title}, {system.name}: {scenario.cell([sample])}", file=sys.stderr)
+    if not results:
+        raise Failed("the scenario applies to none of the selected systems")
     print(report.table(scenario.HEADING, results, scenario.cell), f"{versions}. Rounds: {options.rounds}.", sep="\n\n")
 
 
