@@ -13,7 +13,7 @@ source scripts/releases.sh
 # Each test has its reason in a comment above it.
 excused=()
 
-programs=(tests/{library,simulation} benches/trio crates/admin/tests server/tests examples docs README.md PACKAGE.md)
+programs=(tests/{library,simulation} benches/trio crates/admin/tests server/tests examples docs deploy/zoo.cfg README.md PACKAGE.md)
 tree=target/last-release
 
 # Today's files keep their times, so cargo reuses the libraries that the tests have built.
@@ -28,7 +28,10 @@ metrics=docs/reference/metrics.md
 added=$(awk -F ' [|] ' '$2 == "type" { of_binary = $1 == "| metric" }
     of_binary && $2 ~ /^(counter|gauge|histogram|summary)$/ && !seen[$1]++ && NR > FNR' $tree/$metrics $metrics)
 printf '\n| metric | type | meaning |\n|---|---|---|\n%s\n' "$added" >>$tree/$metrics
-# The same for the commands and their options.
+# The same for the keys of zoo.cfg, and for the commands and their options.
+keys=docs/reference/configuration.md
+added=$(awk -F ' [|] ' '$1 == "| key" { of_keys = 1 } !/^[|]/ { of_keys = 0 } of_keys && !seen[$1]++ && NR > FNR' $tree/$keys $keys)
+printf '\n| key | default | meaning |\n|---|---|---|\n%s\n' "$added" >>$tree/$keys
 commands=docs/reference/commands.md
 cat $commands >>$tree/$commands
 
