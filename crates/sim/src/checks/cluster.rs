@@ -11,6 +11,7 @@ use quorate::types::{
 use quorate::zab::{Body, ZabMessage};
 
 use super::history::History;
+use crate::machine::ServerSettings;
 
 /// An event at a server, as the simulator sees it. Each invariant handles only some kinds of events.
 #[derive(Clone, Copy, Debug, EnumDiscriminants)]
@@ -75,6 +76,8 @@ pub(crate) struct CopyFacts {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ServerView {
     pub(crate) voting: bool,
+    /// The settings with which the server last started.
+    pub(crate) settings: ServerSettings,
     /// The history that the server's storage has confirmed as durable.
     pub(crate) durable: History,
     /// The history after all writes that the server has requested, confirmed or not.
@@ -156,6 +159,8 @@ pub(crate) struct Cluster {
     pub(crate) ghost: Ghost,
     /// The epochs in which a leader was established.
     pub(crate) established_epochs: BTreeSet<Epoch>,
+    /// The established epochs whose leader keeps clients during an election, and so logs each resumption of a session.
+    pub(crate) keeping_epochs: BTreeSet<Epoch>,
     /// The largest epoch in which a leader has begun to synchronise a learner.
     pub(crate) largest_led_epoch: Epoch,
     /// The last leader that was established.
@@ -232,6 +237,9 @@ impl Cluster {
             ServerEvent::Status(status) => {
                 if status.role == Role::Leading && status.serving {
                     self.established_epochs.insert(status.epoch);
+                    if view.settings.keeps_clients {
+                        self.keeping_epochs.insert(status.epoch);
+                    }
                     if is_new_leader {
                         self.leader = Some((status.epoch, server));
                         self.quorum = deciding_quorum(&view.requested.membership);

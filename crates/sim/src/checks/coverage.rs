@@ -133,6 +133,12 @@ points! {
     ItemConsumed = "a handler of `consume` commits its result",
     VerdictAfterMaxWait = "a diverged server gives up waiting for its verdict, serves, and halts later",
     ComparisonsTimeOut = "the leader reports that its comparisons of the machines keep timing out",
+    ResumptionLogged = "a leader logs the resumption of a session",
+    KeptThroughElection = "a client stays connected while its server changes to a different leader",
+    KeptWithSameLeader = "a client stays connected while its server loses its leader and finds it again",
+    KeptWriteExecuted = "a write that has waited at a server without a leader is executed",
+    KeptAtTruncate = "a server with kept clients is synchronised by TRUNC",
+    KeptAtSnapshot = "a server with kept clients is synchronised by SNAP, which disconnects them",
 }
 
 impl CoveragePoint {

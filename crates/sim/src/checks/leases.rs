@@ -126,7 +126,11 @@ impl Leases {
             Output::Event(PeerEvent::Serving { .. }) => {
                 leadership.began.get_or_insert(now);
             }
-            Output::Event(PeerEvent::NotServing) => *leadership = Leadership::default(),
+            // The server may keep its clients during the election.
+            Output::Event(PeerEvent::NotServing) => {
+                let clients = std::mem::take(&mut leadership.clients);
+                *leadership = Leadership { clients, ..Leadership::default() };
+            }
             Output::Event(PeerEvent::SessionExpired { session }) => {
                 let known = timeouts.get(session).copied();
                 if let Some(what) = known.and_then(|timeout| leadership.too_early(*session, timeout, now)) {

@@ -145,3 +145,12 @@ fn report_of_a_server_that_is_no_member_need_not_count() {
     leader.turn(3_000);
     assert!(leader.expires(3_600));
 }
+
+#[test]
+fn expiry_soon_after_a_request_of_a_kept_client_is_found() {
+    let leader = Leader::new(PATIENT);
+    leader.output(2_000, &Output::Event(PeerEvent::NotServing));
+    leader.output(2_100, &Output::Event(PeerEvent::Serving { epoch: Epoch::new(2) }));
+    leader.receives_request(5_000);
+    assert!(!leader.expires(5_500));
+}

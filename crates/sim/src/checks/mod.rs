@@ -7,6 +7,7 @@ mod forks;
 mod history;
 mod holders;
 mod invariant;
+mod kept_clients;
 mod kept_writes;
 mod leases;
 mod ledger;

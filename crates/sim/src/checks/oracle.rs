@@ -130,7 +130,7 @@ impl Oracle {
         let replica = servers.entry(server).or_default();
         match input {
             Input::Connect(client, request) => {
-                owners.session_requested(server, *client);
+                owners.session_requested(server, *client, request.resume.map(|(session, _)| session));
                 let caller = Caller { session: SessionId::NONE, identities: request.identities.clone() };
                 let state = ConnectedClient { caller, requests: VecDeque::new(), min_zxid: BTreeMap::new() };
                 replica.clients.insert(*client, state);
@@ -244,7 +244,7 @@ impl Oracle {
         let replica = servers.entry(server).or_default();
         let checked = checker.with_cluster(|cluster| {
             reference.replay(&cluster.ghost)?;
-            owners.committed(reference.after_first(owners.checked()))?;
+            owners.committed(reference.after_first(owners.checked()), &cluster.keeping_epochs)?;
             check(replica, reference, cluster, owners, counters)
         });
         drop(state);

@@ -1,6 +1,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorate::types::{ClientId, Origin, ServerId, SessionId, Zxid};
+use quorate::types::{ClientId, Epoch, Origin, ServerId, SessionId, Zxid};
 
 use crate::checks::reference::Entry;
 
@@ -17,6 +17,8 @@ use crate::checks::reference::Entry;
 ///    connection may request.
 /// 3. The old connection is closed once its server has applied the new owner's first transaction.
 /// 4. No server has two connections of a session.
+/// 5. A leader that keeps clients during an election logs each resumption before it grants the session, so rule 1 does not apply
+///    to that entry. No write of an old owner is committed after it, even if the new owner never writes.
 ///
 /// A session therefore moves lazily. Until its server learns of the move, the old connection can still read, and may
 /// see stale data. Its writes may still be committed until the first write of the new owner, as if they had reached the
@@ -25,7 +27,7 @@ use crate::checks::reference::Entry;
 ///
 /// These rules are sufficient for two reasons. First, each write has a `RequestId`: the client resends unanswered
 /// writes before any new write, and each is executed once. Second, a read on the new connection never returns an older
-/// state than the client has seen on the old one.
+/// state than the client has seen on the old one. For clients without a `RequestId`, rule 2 keeps the writes in order.
 ///
 /// A server never reuses a `ClientId`, not even after a restart.
 #[derive(Default)]
@@ -36,6 +38,8 @@ pub(crate) struct Ownership {
     clock: u64,
     /// The connections that wait for a session, each with the `clock` value of its request.
     requested: BTreeMap<Connection, u64>,
+    /// The connections that have ever asked to resume a session, each with that session and the `clock` value of its request.
+    resumers: BTreeMap<Connection, (SessionId, u64)>,
     holders: BTreeMap<SessionId, BTreeMap<Connection, Holder>>,
     /// The connections that have a session now.
     attached: BTreeSet<Connection>,
@@ -52,6 +56,8 @@ struct Holder {
     wrote: bool,
     /// The first transaction of the next owner.
     replaced_at: Option<Zxid>,
+    /// The logged resumption of the next owner.
+    superseded_at: Option<Zxid>,
 }
 
 const NAME: &str = "SessionOwner";
@@ -59,10 +65,18 @@ const NAME: &str = "SessionOwner";
 type CheckResult = Result<(), (&'static str, String)>;
 
 impl Ownership {
-    /// Handles a client's request for a session.
-    pub(crate) fn session_requested(&mut self, server: ServerId, client: ClientId) {
+    /// Handles a client's request for a new session, or for the session `resumed`.
+    pub(crate) fn session_requested(
+        &mut self,
+        server: ServerId,
+        client: ClientId,
+        resumed: Option<SessionId>,
+    ) {
         self.clock += 1;
         self.requested.insert((server, client), self.clock);
+        if let Some(session) = resumed {
+            self.resumers.insert((server, client), (session, self.clock));
+        }
     }
 
     /// Handles a session that a server gives to a client.
@@ -76,8 +90,13 @@ impl Ownership {
         let given_at = self.clock;
         let requested_at = self.requested.remove(&(server, client));
         let holders = self.holders.entry(session).or_default();
-        let holder =
-            Holder { requested_at: requested_at.unwrap_or(0), given_at, wrote: false, replaced_at: None };
+        let holder = Holder {
+            requested_at: requested_at.unwrap_or(0),
+            given_at,
+            wrote: false,
+            replaced_at: None,
+            superseded_at: None,
+        };
         holders.insert((server, client), holder);
         // Outputs are checked after all inputs of the same turn. A client that disconnected in this turn has no session
         // any more.
@@ -114,14 +133,17 @@ impl Ownership {
         self.checked
     }
 
-    /// Checks the transactions that were committed next.
-    pub(crate) fn committed(&mut self, entries: &[Entry]) -> CheckResult {
+    /// Checks the transactions that were committed next. The leaders of `keeping_epochs` log resumptions.
+    pub(crate) fn committed(&mut self, entries: &[Entry], keeping_epochs: &BTreeSet<Epoch>) -> CheckResult {
         for entry in entries {
             self.checked += 1;
             let Entry { zxid, session, origin, .. } = entry;
             let is_creation = session.as_u64() == zxid.as_u64();
-            if let Some(Origin { server, client, .. }) = origin.filter(|_| !is_creation) {
-                self.check(*zxid, *session, (server, client), entry.ends_session())?;
+            let Some(Origin { server, client, .. }) = origin.filter(|_| !is_creation) else { continue };
+            if entry.is_resumption() && keeping_epochs.contains(&zxid.epoch()) {
+                self.check_resumption(*zxid, *session, (server, client))?;
+            } else {
+                self.check(entry, (server, client))?;
             }
         }
         Ok(())
@@ -143,7 +165,25 @@ impl Ownership {
         }
     }
 
-    fn check(&mut self, zxid: Zxid, session: SessionId, through: Connection, is_end: bool) -> CheckResult {
+    fn check_resumption(&mut self, zxid: Zxid, session: SessionId, by: Connection) -> CheckResult {
+        let (server, client) = by;
+        let Some(&(_, requested_at)) = self.resumers.get(&by).filter(|(resumed, _)| *resumed == session)
+        else {
+            let what = format!(
+                "{zxid} resumes session {session} for {client:?} of S{server}, which never asked for it"
+            );
+            return Err((NAME, what));
+        };
+        for holder in self.holders.entry(session).or_default().values_mut() {
+            if holder.given_at < requested_at {
+                holder.superseded_at.get_or_insert(zxid);
+            }
+        }
+        Ok(())
+    }
+
+    fn check(&mut self, entry: &Entry, through: Connection) -> CheckResult {
+        let Entry { zxid, session, .. } = *entry;
         let (server, client) = through;
         let came = || format!("{zxid} of session {session} came through {client:?} of S{server}");
         let Some(holders) = self.holders.get_mut(&session) else {
@@ -152,7 +192,7 @@ impl Ownership {
         let Some(holder) = holders.get_mut(&through) else {
             return Err((NAME, format!("{}, which was never given the session", came())));
         };
-        if let Some(replaced_at) = holder.replaced_at.filter(|_| !is_end) {
+        if let Some(replaced_at) = holder.replaced_at.filter(|_| !entry.ends_session()) {
             return Err((
                 NAME,
                 format!(
@@ -160,6 +200,11 @@ impl Ownership {
                     came()
                 ),
             ));
+        }
+        if let Some(superseded_at) = holder.superseded_at.filter(|_| entry.needs_owner()) {
+            let what =
+                format!("{}, but another connection has resumed the session at {superseded_at}", came());
+            return Err((NAME, what));
         }
         if std::mem::replace(&mut holder.wrote, true) {
             return Ok(());
@@ -185,7 +230,7 @@ fn connections_of(server: ServerId) -> std::ops::RangeInclusive<Connection> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use quorate::types::Epoch;
+    use quorate::types::{ErrorCode, Txn};
 
     const OLD: Connection = (ServerId::new(1), ClientId::new(10));
     const NEW: Connection = (ServerId::new(2), ClientId::new(20));
@@ -200,7 +245,7 @@ mod tests {
     }
 
     fn requests(ownership: &mut Ownership, (server, client): Connection) {
-        ownership.session_requested(server, client);
+        ownership.session_requested(server, client, Some(session()));
     }
 
     fn is_given(ownership: &mut Ownership, (server, client): Connection) -> bool {
@@ -210,7 +255,21 @@ mod tests {
     /// Commits a transaction of the session at `zxid(counter)` through the given connection. Returns whether the check accepts it.
     fn writes(ownership: &mut Ownership, counter: u32, (server, client): Connection) -> bool {
         let origin = Origin { server, client, number: counter.into() };
-        ownership.committed(&[Entry::empty(zxid(counter), session(), Some(origin))]).is_ok()
+        ownership.committed(&[Entry::empty(zxid(counter), session(), Some(origin))], &BTreeSet::new()).is_ok()
+    }
+
+    /// Commits the resumption of the session at `zxid(counter)`. Returns whether the check accepts it.
+    fn resumes(
+        ownership: &mut Ownership,
+        counter: u32,
+        (server, client): Connection,
+        leader_keeps: bool,
+    ) -> bool {
+        let origin = Origin { server, client, number: 0 };
+        let entry =
+            Entry::of(zxid(counter), session(), Some(origin), Txn::Refused(ErrorCode::SessionMoved.into()));
+        let keeping_epochs = leader_keeps.then_some(Epoch::new(1)).into_iter().collect();
+        ownership.committed(&[entry], &keeping_epochs).is_ok()
     }
 
     /// A session that was created through `OLD`, and has written through it.
@@ -241,6 +300,24 @@ mod tests {
     }
 
     #[test]
+    fn write_through_the_old_connection_after_a_logged_resumption_is_found() {
+        let mut ownership = owned();
+        requests(&mut ownership, NEW);
+        assert!(writes(&mut ownership, 3, OLD));
+        assert!(resumes(&mut ownership, 4, NEW, true));
+        assert!(ownership.applied(OLD.0, zxid(4)).is_ok(), "the old connection may stay open");
+        assert!(!writes(&mut ownership, 5, OLD));
+    }
+
+    #[test]
+    fn logged_resumption_without_a_request_or_without_the_setting_is_found() {
+        let mut ownership = owned();
+        assert!(!resumes(&mut ownership, 3, NEW, true));
+        requests(&mut ownership, NEW);
+        assert!(!resumes(&mut ownership, 4, NEW, false));
+    }
+
+    #[test]
     fn first_write_through_an_old_connection_is_found() {
         let mut ownership = Ownership::default();
         requests(&mut ownership, OLD);
@@ -249,7 +326,10 @@ mod tests {
         assert!(is_given(&mut ownership, NEW));
         assert!(writes(&mut ownership, 2, NEW));
         let expiry = Entry::empty(zxid(3), session(), None);
-        assert!(ownership.committed(&[expiry]).is_ok(), "an expiry comes through no connection");
+        assert!(
+            ownership.committed(&[expiry], &BTreeSet::new()).is_ok(),
+            "an expiry comes through no connection"
+        );
         assert!(!writes(&mut ownership, 4, OLD));
     }
 

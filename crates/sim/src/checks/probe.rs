@@ -14,6 +14,7 @@ use quorate::types::{
 use quorate::zab::{Body, Promise, SyncMode};
 
 use crate::checks::coverage::{Coverage, CoveragePoint};
+use crate::checks::kept_clients::KeptClients;
 use crate::checks::leases::Leases;
 use crate::checks::ledger::Ledger;
 use crate::checks::oracle::Oracle;
@@ -36,6 +37,7 @@ pub(crate) struct Probe {
     pub(crate) ensembles: Ensembles,
     /// Whether the server was an established leader after the last turn of its event loop.
     pub(crate) led: Mutex<bool>,
+    pub(crate) kept: Mutex<KeptClients>,
     /// Virtual time for one unit of work.
     pub(crate) work_time: Duration,
 }
@@ -75,6 +77,7 @@ impl Monitor for Probe {
         if let Some(point) = point_of_input(input) {
             self.coverage.sometimes(point);
         }
+        self.kept.lock().input(input, &self.coverage);
         self.leases.input(self.server, now.time, input);
         self.ensembles.input(self.server, input);
         self.oracle.input(self.server, input);
@@ -116,6 +119,7 @@ impl Monitor for Probe {
         if let Some(point) = point_of_output(output) {
             self.coverage.sometimes(point);
         }
+        self.kept.lock().output(output, &self.coverage);
         self.leases.output(self.executor.now(), self.server, now.time, output, &self.checker);
         self.oracle.output(self.executor.now(), self.server, output, &self.checker);
     }
@@ -128,6 +132,7 @@ impl Monitor for Probe {
     }
 
     fn turn(&self, now: Now, status: &Status) {
+        self.kept.lock().turn(status, &self.coverage);
         self.leases.turn(self.server, now.time);
         self.trace.note_status(self.executor.now(), status);
         let leads = status.role == Role::Leading && status.serving;

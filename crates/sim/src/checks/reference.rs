@@ -66,6 +66,19 @@ impl Entry {
     pub(crate) fn ends_session(&self) -> bool {
         matches!(self.txn, Txn::CloseSession { .. })
     }
+
+    /// Returns whether the transaction has the form in which a leader logs the resumption of a session.
+    pub(crate) fn is_resumption(&self) -> bool {
+        self.txn == Txn::Refused(ErrorCode::SessionMoved.into())
+            && self.origin.is_some_and(|origin| origin.number == 0)
+    }
+
+    /// Returns whether the transaction is a write that the leader proposes in the same step in which it checks the session's
+    /// owner. Closing a session needs no owner, and a membership change completes long after it was accepted.
+    pub(crate) fn needs_owner(&self) -> bool {
+        !matches!(self.txn, Txn::CloseSession { .. } | Txn::DeleteEphemerals { .. })
+            && !changes_members(&self.txn)
+    }
 }
 
 impl ReferenceHistory {
@@ -376,11 +389,17 @@ impl Entry {
             counts: (0, 0),
         }
     }
+
+    /// Creates an entry with this transaction, but without its effects.
+    pub(crate) fn of(zxid: Zxid, session: SessionId, origin: Option<Origin>, txn: Txn) -> Self {
+        Self { txn, ..Self::empty(zxid, session, origin) }
+    }
 }
 
 fn coverage_point(session: SessionId, txn: &Txn, changes: &[Change]) -> Option<CoveragePoint> {
     Some(match txn {
         Txn::Repeated => CoveragePoint::RepeatedWrite,
+        Txn::Refused(refusal) if refusal.code == ErrorCode::SessionMoved => CoveragePoint::ResumptionLogged,
         Txn::CloseSession { .. } if !changes.is_empty() => CoveragePoint::EphemeralsEnd,
         Txn::DeleteEphemerals { .. } if !changes.is_empty() => CoveragePoint::EphemeralsEndInParts,
         Txn::DeleteTree { .. } if changes.len() > 1 => CoveragePoint::TreeDeleted,

@@ -11,6 +11,7 @@ use quorate::zab::{AckEpoch, Body, LinkId, Promise, SyncMode, ZabMessage};
 use super::*;
 
 mod links;
+mod local_sync;
 mod promises;
 mod writers;
 

@@ -47,6 +47,10 @@ impl World {
             }
             Fault::LoseList(server) => self.relist(server, Listing::OwnLine),
             Fault::Standalone(server) => self.relist(server, Listing::Standalone),
+            Fault::KeepClients(server) => self.change_settings(server, |it| it.keeps_clients = true),
+            Fault::AnswerBeforeLocalSync(server) => {
+                self.change_settings(server, |it| it.answers_before_local_sync = true)
+            }
             Fault::RestoreList(server) => self.relist(server, Listing::All),
             Fault::Format(server) => self.format(server),
             Fault::Backup(server) => self.back_up(server),

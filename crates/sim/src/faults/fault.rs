@@ -134,6 +134,12 @@ pub enum Fault {
     /// Delivers the [recorded](Self::Record) frames of the server once more, in their order, as a bus can. They pass all faults
     /// of a link but a partition.
     Replay(ServerId),
+    /// Configures the server to keep its clients during an election, and restarts it if it is running.
+    #[doc(hidden)]
+    KeepClients(ServerId),
+    /// Configures the server to answer before its own disk has synced, and restarts it if it is running.
+    #[doc(hidden)]
+    AnswerBeforeLocalSync(ServerId),
 }
 
 /// What a client uses in [`Fault::Contend`].
@@ -199,6 +205,8 @@ impl Fault {
             | Self::Recover(a, _)
             | Self::Record(a)
             | Self::Replay(a)
+            | Self::KeepClients(a)
+            | Self::AnswerBeforeLocalSync(a)
             | Self::RepairDisk(a) => (Some(a), None),
             Self::DropRate(_)
             | Self::DuplicateRate(_)

@@ -229,6 +229,7 @@ impl EnsembleChecks {
             ledger: Ledger::default(),
             ensembles: self.ensembles.clone(),
             led: Mutex::new(false),
+            kept: Mutex::default(),
             work_time: Duration::ZERO,
         }
     }

@@ -12,6 +12,7 @@ use quorate::storage::{FileStorage, FileStorageOptions, IfEmpty, RecoveryPolicy,
 use quorate::types::{ClusterId, EnsembleId, SeededRng, ServerId, VersionRange};
 
 use crate::SimClock;
+use crate::machine::ServerSettings;
 use crate::machine::disk::{self, DiskLoss, SimDisk};
 use crate::text::RecoveryPolicyText;
 
@@ -37,6 +38,7 @@ pub(crate) struct Machine {
     pub(crate) listing: Listing,
     /// The configured timing, if it differs from the world's.
     pub(crate) timing: Option<Timing>,
+    pub(crate) settings: ServerSettings,
     /// The state machines that the server's program has.
     pub(crate) program: Machines,
     /// How long it takes to hash its state machines and to encode them, if that differs from the default.
@@ -116,6 +118,7 @@ impl Machine {
             release: None,
             ensemble: None,
             timing: None,
+            settings: ServerSettings::default(),
             program: Machines::new(),
             task_times: None,
             has_newer_program: false,

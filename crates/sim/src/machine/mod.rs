@@ -12,6 +12,7 @@ mod network;
 mod ready;
 #[cfg(feature = "tokio-no-provider")]
 mod remote;
+mod settings;
 mod shared_lane;
 mod storage;
 #[cfg(feature = "tokio-no-provider")]
@@ -24,6 +25,7 @@ pub use link::{FrameFault, Impairment, Latency, LinkFaults, Rate};
 pub use machine::StorageConfig;
 pub(crate) use machine::{Listing, Machine};
 pub use network::{Network, NetworkCounters, SimTransport};
+pub(crate) use settings::ServerSettings;
 pub(crate) use storage::SimStorage;
 #[cfg(feature = "tokio-no-provider")]
 pub(crate) use tokio_timers::TokioTimers;

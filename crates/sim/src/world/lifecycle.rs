@@ -10,7 +10,7 @@ use quorate::storage::StorageError;
 use quorate::types::{ClusterId, ServerId, VersionRange};
 
 use crate::checks::{Probe, ServerEvent};
-use crate::machine::{Listing, SimStorage};
+use crate::machine::{Listing, ServerSettings, SimStorage};
 use crate::{Actor, CoveragePoint, Failure, World};
 
 /// How long a disk may hang before its server stops. This is well below the time in which a healed quorum must make progress.
@@ -62,6 +62,8 @@ impl World {
         peer.standalone = machine.listing == Listing::Standalone;
         peer.timing = machine.timing.clone().unwrap_or_else(|| inner.config.timing.clone());
         peer.limits = inner.config.limits.clone();
+        machine.settings.apply_to(&mut peer);
+        inner.checker().change_view(server, |view| view.settings = machine.settings);
         peer.set_machines(machine.program.clone());
         quorate::hooks::simulate_machines(&mut peer);
         if let Some((hashing, encoding)) = machine.task_times {
@@ -97,6 +99,7 @@ impl World {
             ledger: inner.ledger.clone(),
             ensembles: inner.ensembles.clone(),
             led: Mutex::new(false),
+            kept: Mutex::default(),
             work_time: inner.config.work_time,
         };
         let transport = match inner.network.transport_for_node(server) {
@@ -163,6 +166,15 @@ impl World {
         self.stop(server);
         self.with_machine(server, |machine| machine.ensemble = Some(ensemble));
         self.start(server);
+    }
+
+    /// Changes the settings of a server, and restarts it if it is running. Returns whether the server exists.
+    pub(crate) fn change_settings(&self, server: ServerId, change: impl FnOnce(&mut ServerSettings)) -> bool {
+        let exists = self.with_machine(server, |machine| change(&mut machine.settings)).is_some();
+        if self.stop(server) {
+            self.start(server);
+        }
+        exists
     }
 
     /// Restarts a server with a release that supports these feature levels. As leader, the server raises the ensemble's level

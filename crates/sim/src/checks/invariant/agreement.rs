@@ -38,17 +38,24 @@ impl Invariant for Agreement {
         cluster: &mut Cluster,
     ) -> Result<(), String> {
         let Some(view) = cluster.servers.get_mut(&server) else { return Ok(()) };
+        let may_be_ahead = view.settings.answers_before_local_sync;
         let committed = match (event, &view.status) {
-            // The server has installed a snapshot. The reset of its log still waits for an earlier write.
+            // The server has installed a snapshot, or is ahead of its disk. The rest of its log still waits for an earlier write.
             (ServerEvent::Status(status), _) if status.applied > view.requested.tip() => view.compared,
             // Entries after `logged` are still being written, or were dropped and will be truncated.
             (ServerEvent::Status(status), _) => status.committed.min(status.logged),
             (ServerEvent::Writing(_), Some(status)) => status.committed,
+            (ServerEvent::Shown(zxid), _) if may_be_ahead => view.requested.tip().min(*zxid),
             (ServerEvent::Shown(zxid), _) => *zxid,
             _ => return Ok(()),
         };
         if committed > view.compared {
             view.compared = cluster.ghost.merge(&view.requested, view.compared, committed)?;
+        }
+        match event {
+            ServerEvent::Status(status) if may_be_ahead => merge_from_other_disk(cluster, status.applied)?,
+            ServerEvent::Shown(zxid) if may_be_ahead => merge_from_other_disk(cluster, *zxid)?,
+            _ => {}
         }
         let ServerEvent::Status(status) = event else { return Ok(()) };
         if status.applied > status.committed {
@@ -62,4 +69,16 @@ impl Invariant for Agreement {
         }
         Ok(())
     }
+}
+
+/// Extends the ghost sequence to `applied`, which a server has applied ahead of its own disk. That server may be the first to
+/// know of the commit, so the entries come from a server that has them durably.
+fn merge_from_other_disk(cluster: &mut Cluster, applied: Zxid) -> Result<(), String> {
+    let Cluster { servers, ghost, .. } = cluster;
+    if applied <= ghost.last() {
+        return Ok(());
+    }
+    let holder = servers.values().find(|view| view.durable.entries.contains_key(&applied));
+    let holder = holder.ok_or_else(|| format!("it applied {applied}, which no server has on its disk"))?;
+    ghost.merge(&holder.durable, ghost.last(), applied).map(drop)
 }

@@ -1,0 +1,17 @@
+use quorate::peer::PeerConfig;
+
+/// The optional settings of a server that change what the checks may expect of it.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(crate) struct ServerSettings {
+    /// See [`PeerConfig::set_keeps_clients_during_election`].
+    pub(crate) keeps_clients: bool,
+    /// See [`PeerConfig::set_answers_before_local_sync`].
+    pub(crate) answers_before_local_sync: bool,
+}
+
+impl ServerSettings {
+    pub(crate) fn apply_to(self, config: &mut PeerConfig) {
+        config.set_keeps_clients_during_election(self.keeps_clients);
+        config.set_answers_before_local_sync(self.answers_before_local_sync);
+    }
+}
