@@ -36,6 +36,15 @@ pub(crate) enum ServerEvent<'a> {
     },
     /// The server showed a client the state at this zxid.
     Shown(Zxid),
+    /// The server has completed a backup.
+    BackedUp {
+        /// What the server had [shown](ServerView::shown) when the backup was requested.
+        shown: Zxid,
+        /// The last transaction in the backup.
+        last: Zxid,
+    },
+    /// The server has stopped on request, and reports no error. `Down` follows.
+    StoppedCleanly,
     /// The server's process has ended.
     Down,
     /// The server's disk was damaged or replaced.
@@ -85,6 +94,8 @@ pub(crate) struct ServerView {
     pub(crate) pending: Option<WriteBatch>,
     /// `None` while the server is down.
     pub(crate) status: Option<Status>,
+    /// The newest state that the running process has shown to a client.
+    pub(crate) shown: Zxid,
     /// How many processes of the server have ended.
     pub(crate) exits: u64,
     /// The zxid up to which the server's committed history was compared with the `Ghost` sequence.
@@ -253,8 +264,16 @@ impl Cluster {
                 message: Message::Zab(ZabMessage { body: Body::NewLeader { epoch, .. }, .. }),
                 ..
             } => self.largest_led_epoch = self.largest_led_epoch.max(*epoch),
-            ServerEvent::Sends { .. } | ServerEvent::Shown(_) | ServerEvent::Flipped => {}
-            ServerEvent::Down => (view.status, view.exits) = (None, view.exits + 1),
+            ServerEvent::Sends { .. }
+            | ServerEvent::BackedUp { .. }
+            | ServerEvent::StoppedCleanly
+            | ServerEvent::Flipped => {}
+            ServerEvent::Shown(zxid) => view.shown = view.shown.max(*zxid),
+            ServerEvent::Down => {
+                view.status = None;
+                view.shown = Zxid::ZERO;
+                view.exits += 1;
+            }
             ServerEvent::Damaged => view.damage(),
             ServerEvent::Unmounted => {
                 let (durable, pending) = (view.durable.clone(), view.pending.take());
@@ -287,6 +306,11 @@ impl Cluster {
     /// Returns the ensemble that `server` belongs to, according to the last membership that it asked its storage to write.
     pub(crate) fn ensemble_of(&self, server: ServerId) -> Option<EnsembleId> {
         self.servers.get(&server)?.requested.membership.ensemble
+    }
+
+    /// Returns whether `server` has shown a client a state that its own disk does not have yet.
+    pub(crate) fn is_ahead_of_disk(&self, server: ServerId) -> bool {
+        self.servers.get(&server).is_some_and(|view| view.shown > view.durable.tip())
     }
 
     /// Returns whether an operator has saved an image of any directory.

@@ -139,6 +139,10 @@ points! {
     KeptWriteExecuted = "a write that has waited at a server without a leader is executed",
     KeptAtTruncate = "a server with kept clients is synchronised by TRUNC",
     KeptAtSnapshot = "a server with kept clients is synchronised by SNAP, which disconnects them",
+    AnsweredAheadOfDisk = "a server answers a write that its own disk does not have yet",
+    BackupAheadOfDisk = "a backup completes that was requested while its server was ahead of its disk",
+    StopAheadOfDisk = "a server is asked to stop while it is ahead of its disk",
+    KilledAheadOfDisk = "a server is killed or loses power while it is ahead of its disk",
 }
 
 impl CoveragePoint {

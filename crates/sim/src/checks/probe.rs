@@ -58,6 +58,12 @@ impl Probe {
         }
     }
 
+    fn is_on_disk(&self, zxid: Zxid) -> bool {
+        self.checker.with_cluster(|cluster| {
+            cluster.servers.get(&self.server).is_none_or(|view| zxid <= view.durable.tip())
+        })
+    }
+
     fn note(&self, kind: &'static str, numbers: &[u64], detail: impl FnOnce() -> String) {
         self.trace.note(self.executor.now(), Actor::Server(self.server), kind, numbers, detail);
     }
@@ -95,6 +101,9 @@ impl Monitor for Probe {
             Output::Reply(reply) => {
                 let numbers = [reply.client.number(), reply.tag, reply.zxid.as_u64()];
                 self.note("reply", &numbers, || format!("{reply:?}"));
+                if matches!(reply.result, Ok(Answer::Written(_))) && !self.is_on_disk(reply.zxid) {
+                    self.coverage.sometimes(CoveragePoint::AnsweredAheadOfDisk);
+                }
             }
             Output::WatchEvents { client, events } => {
                 for event in events.iter() {

@@ -57,6 +57,10 @@ impl World {
             Fault::Restore(server, of, min_epoch) => self.restore(server, of, min_epoch),
             Fault::Recover(server, min_epoch) => self.recover(server, min_epoch),
             Fault::Crash(server) => self.stop(server),
+            Fault::RestartCleanly(server) => self.restart_cleanly(server),
+            Fault::SlowDisk(server, delay) => {
+                self.with_machine(server, |machine| machine.disk.set_sync_delay(delay)).is_some()
+            }
             Fault::Pause(server) => {
                 self.inner().executor().pause(Actor::Server(server));
                 self.is_running(server)

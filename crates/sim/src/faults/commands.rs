@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures::TryStreamExt as _;
 
-use quorate::backup::{BackupError, FoundingOptions, Survivor};
+use quorate::backup::{BackupError, BackupFacts, FoundingOptions, Survivor};
 use quorate::peer::MemberChange;
 use quorate::storage::FileStorageOptions;
 use quorate::storage::fs::FileSystem;
@@ -14,7 +14,7 @@ use quorate::types::{EnsembleId, Epoch, ServerId, Zxid};
 use crate::checks::{CopyFacts, Replacement, ServerEvent, ServerView};
 use crate::machine::disk::SimDisk;
 use crate::machine::{Listing, Machine};
-use crate::{Actor, CoveragePoint, World};
+use crate::{Actor, CoveragePoint, Failure, World};
 
 impl World {
     /// Requests a membership change as the superuser. It may fail, because other faults may prevent it.
@@ -55,16 +55,50 @@ impl World {
         let Some(node) = self.with_machine(server, |machine| machine.node.clone()).flatten() else {
             return false;
         };
+        let (shown, is_ahead) = self.inner().checker().with_cluster(|cluster| {
+            let shown = cluster.servers.get(&server).map_or(Zxid::ZERO, |view| view.shown);
+            (shown, cluster.is_ahead_of_disk(server))
+        });
         let world = self.weak();
         self.inner().executor().spawn(Actor::Server(server), "backup", async move {
             let backup = node.backup().await.ok()?;
-            let source = Some(backup.facts().ensemble);
-            let parts: Vec<Bytes> = backup.try_collect().await.ok()?;
+            let facts = backup.facts().clone();
+            let parts: Result<Vec<Bytes>, _> = backup.try_collect().await;
             let world = world.upgrade()?;
-            world.inner().coverage.sometimes(CoveragePoint::BackupMade);
-            world.with_machine(server, |machine| machine.backup = Some((parts.concat().into(), source)))
+            let parts = parts.inspect_err(|error| world.check_failed_backup(server, &facts, error)).ok()?;
+            let inner = world.inner();
+            inner.checker().handle_event(
+                world.now(),
+                server,
+                &ServerEvent::BackedUp { shown, last: facts.zxid },
+            );
+            inner.coverage.sometimes(CoveragePoint::BackupMade);
+            if is_ahead {
+                inner.coverage.sometimes(CoveragePoint::BackupAheadOfDisk);
+            }
+            world.with_machine(server, |machine| {
+                machine.backup = Some((parts.concat().into(), Some(facts.ensemble)))
+            })
         });
         true
+    }
+
+    /// Checks that a backup has not failed merely because it did not wait for a slow disk.
+    fn check_failed_backup(&self, server: ServerId, facts: &BackupFacts, error: &BackupError) {
+        let is_healthy =
+            self.with_machine(server, |machine| !machine.may_fail() && !machine.is_stopping) == Some(true);
+        let is_still_writing = |view: &ServerView| {
+            view.status.as_ref().is_some_and(|status| status.serving && status.epoch == facts.epoch)
+                && view.durable.tip() < facts.zxid
+        };
+        let checker = self.inner().checker();
+        if is_healthy
+            && checker.with_cluster(|cluster| cluster.servers.get(&server).is_some_and(is_still_writing))
+        {
+            let what =
+                format!("S{server}: a backup fails before its disk has reached {}: {error}", facts.zxid);
+            checker.fail(Failure::Violated { at: self.now(), invariant: "ShownIsStored", what });
+        }
     }
 
     /// Stops a server, and replaces its data by the last backup of `of`. Returns whether there was a backup.

@@ -140,6 +140,12 @@ pub enum Fault {
     /// Configures the server to answer before its own disk has synced, and restarts it if it is running.
     #[doc(hidden)]
     AnswerBeforeLocalSync(ServerId),
+    /// Delays each sync of the server's log and snapshots by this long. Zero ends the fault.
+    #[doc(hidden)]
+    SlowDisk(ServerId, #[serde(with = "duration")] Duration),
+    /// Asks the server to stop, and starts it again as soon as it has stopped.
+    #[doc(hidden)]
+    RestartCleanly(ServerId),
 }
 
 /// What a client uses in [`Fault::Contend`].
@@ -205,6 +211,8 @@ impl Fault {
             | Self::Recover(a, _)
             | Self::Record(a)
             | Self::Replay(a)
+            | Self::SlowDisk(a, _)
+            | Self::RestartCleanly(a)
             | Self::KeepClients(a)
             | Self::AnswerBeforeLocalSync(a)
             | Self::RepairDisk(a) => (Some(a), None),

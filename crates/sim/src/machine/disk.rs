@@ -242,6 +242,8 @@ impl SimDisk {
         let mut mine = std::mem::take(&mut *self.state.lock());
         let mut theirs = other.state.lock();
         std::mem::swap(&mut mine, &mut *theirs);
+        // A slow disk stays with its server, where the plan ends the fault.
+        std::mem::swap(&mut mine.sync_delay, &mut theirs.sync_delay);
         // Handles that were opened before the swap must be invalid for both disks.
         let incarnation = mine.incarnation.max(theirs.incarnation) + 1;
         (mine.incarnation, theirs.incarnation) = (incarnation, incarnation);

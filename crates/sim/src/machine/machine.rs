@@ -48,6 +48,8 @@ pub(crate) struct Machine {
     /// Whether the program is known to compute a wrong state. That counts like damaged memory, at each start.
     pub(crate) has_faulty_program: bool,
     pub(crate) node: Option<Node>,
+    /// Whether the process was asked to stop.
+    pub(crate) is_stopping: bool,
     /// Incremented by every start.
     pub(crate) incarnation: u64,
     /// Why the process ended, unless it was killed.
@@ -124,6 +126,7 @@ impl Machine {
             has_newer_program: false,
             has_faulty_program: false,
             node: None,
+            is_stopping: false,
             incarnation: 0,
             exit_reason: None,
             opened_before: Arc::new(AtomicBool::new(false)),

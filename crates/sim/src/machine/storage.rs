@@ -144,7 +144,7 @@ impl Storage for SimStorage {
         self.note("write", &[batch.ops.len() as u64], || describe(&batch));
         self.report(&ServerEvent::Writing(&batch));
         let (before, after) = self.draw();
-        self.wait(before).await;
+        self.wait(before + self.disk.sync_delay()).await;
         self.trace_result("wrote", self.inner.write(batch).await)?;
         self.wait(after).await;
         self.report(&ServerEvent::Written);
@@ -160,7 +160,7 @@ impl Storage for SimStorage {
     async fn save_snapshot(&self, chunk: SnapshotChunk) -> Result<(), StorageError> {
         let (zxid, last) = (chunk.zxid, chunk.last);
         let (before, after) = self.draw();
-        self.wait(before).await;
+        self.wait(if last { before + self.disk.sync_delay() } else { before }).await;
         self.trace_result("save", self.inner.save_snapshot(chunk).await)?;
         self.wait(after).await;
         if last {

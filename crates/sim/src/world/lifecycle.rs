@@ -50,6 +50,7 @@ impl World {
             }
         };
         machine.incarnation += 1;
+        machine.is_stopping = false;
         machine.memory_damaged = machine.has_faulty_program;
         let (incarnation, is_faulty) = (machine.incarnation, machine.has_faulty_program);
         let mut seed = [0; 32];
@@ -185,6 +186,20 @@ impl World {
         self.start(server);
     }
 
+    /// Asks a server to stop. It starts again once it has stopped. Returns whether it was running.
+    pub(crate) fn restart_cleanly(&self, server: ServerId) -> bool {
+        let node = self.with_machine(server, |machine| {
+            machine.is_stopping = true;
+            machine.node.clone()
+        });
+        let Some(node) = node.flatten() else { return false };
+        if self.inner().checker().with_cluster(|cluster| cluster.is_ahead_of_disk(server)) {
+            self.inner().coverage.sometimes(CoveragePoint::StopAheadOfDisk);
+        }
+        node.shutdown();
+        true
+    }
+
     /// Kills the process of a server. Returns whether it was running.
     pub(crate) fn stop(&self, server: ServerId) -> bool {
         let mut state = self.lock();
@@ -201,6 +216,9 @@ impl World {
         inner.network.close(server);
         inner.executor().kill(Actor::Server(server));
         self.with_machine(server, |machine| machine.disk.kill());
+        if inner.checker().with_cluster(|cluster| cluster.is_ahead_of_disk(server)) {
+            inner.coverage.sometimes(CoveragePoint::KilledAheadOfDisk);
+        }
         inner.oracle.down(server);
         inner.leases.down(server);
         inner.reach.down(server);
@@ -215,6 +233,9 @@ impl World {
             Err(error) => error.to_string(),
         };
         self.note(Actor::Server(server), "ended", &[incarnation], || reason.clone());
+        if ended.is_ok() {
+            self.inner().checker().handle_event(self.now(), server, &ServerEvent::StoppedCleanly);
+        }
         let is_refused = matches!(ended, Err(NodeError::Peer(PeerError::NotAlone(_))));
         if is_refused {
             self.inner().coverage.sometimes(CoveragePoint::StandaloneRefused);
@@ -250,9 +271,9 @@ impl World {
             if stopped {
                 machine.power_loss(&mut rng);
             }
-            (expected, stopped, is_updated)
+            (expected, stopped, is_updated || machine.is_stopping)
         });
-        let Some((expected, stopped, is_updated)) = state else { return };
+        let Some((expected, stopped, restarts)) = state else { return };
         if stopped {
             self.count_fault("power_loss");
         }
@@ -262,7 +283,7 @@ impl World {
         if !expected {
             self.report_unexpected_stop(server, &reason);
         }
-        if is_updated {
+        if restarts {
             let (world, executor) = (self.weak(), self.inner().executor());
             executor.at(executor.now(), move || _ = world.upgrade().map(|world| world.start(server)));
         }

@@ -22,6 +22,7 @@ mod quorums_overlap;
 mod recovery_honest;
 mod replica_equality;
 mod serves_after_leader;
+mod shown_is_stored;
 mod vote_honesty;
 
 use quorate::types::ServerId;
@@ -94,5 +95,6 @@ pub(crate) fn all() -> Vec<Box<dyn Invariant>> {
         Box::new(ack_consistent::AckConsistent::default()),
         Box::new(ack_owed::AckOwed::default()),
         Box::new(no_ghost_writer::NoGhostWriter::default()),
+        Box::new(shown_is_stored::ShownIsStored),
     ]
 }

@@ -41,3 +41,29 @@ fn answer_ahead_of_the_disk_that_no_quorum_has_is_found() {
         script.expect_violation(invariant);
     }
 }
+
+#[test]
+fn answer_ahead_of_the_disk_without_the_setting_is_found() {
+    let script = with_second_entry(&[A, C], false);
+    script.writes(B, &[LogOp::Append(vec![entry(1, 2)])]);
+    script.event(B, &ServerEvent::Shown(zxid(1, 2)));
+    script.expect_violation("ShownIsStored");
+}
+
+#[test]
+fn clean_stop_that_does_not_wait_for_the_disk_is_found() {
+    let script = with_second_entry(&[A, C], true);
+    script.writes(B, &[LogOp::Append(vec![entry(1, 2)])]);
+    script.event(B, &ServerEvent::Shown(zxid(1, 2)));
+    script.event(B, &ServerEvent::StoppedCleanly);
+    script.expect_violation("ShownIsStored");
+}
+
+#[test]
+fn backup_without_an_answered_write_is_found() {
+    let script = committed();
+    script.event(B, &ServerEvent::BackedUp { shown: zxid(1, 1), last: zxid(1, 1) });
+    script.expect_sound();
+    script.event(B, &ServerEvent::BackedUp { shown: zxid(1, 2), last: zxid(1, 1) });
+    script.expect_violation("ShownIsStored");
+}

@@ -1,15 +1,25 @@
 use std::future::poll_fn;
 use std::mem::take;
 use std::task::{Poll, Waker};
+use std::time::Duration;
 
 use super::SimDisk;
 
-/// Simulates a disk that stops responding, as when the connection to network storage is lost.
+/// Simulates a disk that is slow, or that stops responding as when the connection to network storage is lost.
 ///
 /// Only operations that a [`World`](crate::World) waits for can hang. A call of the
 /// [`FileSystem`](quorate::storage::fs::FileSystem) cannot: it is synchronous, so it would block the simulator's only
 /// thread.
 impl SimDisk {
+    /// Sets how much longer than usual it takes to make a batch or a snapshot durable.
+    pub(crate) fn set_sync_delay(&self, delay: Duration) {
+        self.state.lock().sync_delay = delay;
+    }
+
+    pub(crate) fn sync_delay(&self) -> Duration {
+        self.state.lock().sync_delay
+    }
+
     /// Makes the disk hang, or respond again.
     pub(crate) fn set_hung(&self, hung: bool) {
         let mut state = self.state.lock();

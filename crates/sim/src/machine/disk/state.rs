@@ -2,6 +2,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::sync::{Arc, Weak};
 use std::task::Waker;
+use std::time::Duration;
 
 use super::{DiskFault, DiskLoss, FaultCounters, OperationKind, SECTOR};
 use quorate::types::SeededRng;
@@ -37,6 +38,8 @@ pub(super) struct SimDiskState {
     /// Whether the disk hangs. `waiting` holds the tasks that wait for it to respond.
     pub(super) hung: bool,
     pub(super) waiting: Vec<Waker>,
+    /// How much longer than usual it takes to make a batch or a snapshot durable.
+    pub(super) sync_delay: Duration,
 }
 
 #[derive(Debug, Default)]

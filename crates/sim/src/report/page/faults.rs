@@ -82,6 +82,7 @@ fn lasts(fault: &Fault) -> bool {
             | Fault::ClockRate(..)
             | Fault::DiskFull(..)
             | Fault::DiskHang(..)
+            | Fault::SlowDisk(..)
             | Fault::SwapDisks(..)
             | Fault::Unmount(..)
             | Fault::ExpireSession(..)
@@ -102,6 +103,7 @@ fn only_ends_others(fault: &Fault) -> bool {
         | Fault::Mount(..)
         | Fault::RestoreList(..)
         | Fault::Reconnect(..) => true,
+        Fault::SlowDisk(_, delay) => delay.is_zero(),
         Fault::Link(_, _, faults) => *faults == LinkFaults::default(),
         Fault::ClockRate(_, rate) | Fault::ClientClockRate(_, rate) => *rate == 1_000_000,
         _ => false,
@@ -125,6 +127,7 @@ fn ends(now: &Fault, then: &Fault) -> bool {
         (Fault::SwapDisks(a, b), Fault::SwapDisks(c, d)) => pair(a, b, c, d),
         (Fault::Resume(a), Fault::Pause(b))
         | (Fault::ClockRate(a, _), Fault::ClockRate(b, _))
+        | (Fault::SlowDisk(a, _), Fault::SlowDisk(b, _))
         | (Fault::RepairDisk(a), Fault::DiskFull(b, _) | Fault::DiskHang(b))
         | (Fault::RestoreList(a), Fault::LoseList(b) | Fault::Standalone(b))
         | (Fault::Mount(a), Fault::Unmount(b)) => a == b,
@@ -204,6 +207,8 @@ pub(crate) fn describe_fault(fault: &Fault) -> String {
         Fault::Replay(a) => format!("the recorded messages of S{a} arrive again"),
         Fault::KeepClients(a) => format!("S{a} is configured to keep its clients during an election"),
         Fault::AnswerBeforeLocalSync(a) => format!("S{a} is configured to answer before its disk has synced"),
+        Fault::SlowDisk(a, delay) => format!("each sync of the disk of S{a} takes {delay:?} longer"),
+        Fault::RestartCleanly(a) => format!("S{a} is stopped cleanly and restarted"),
         Fault::Release(..)
         | Fault::Repair(..)
         | Fault::Restart(..)
