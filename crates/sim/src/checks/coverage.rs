@@ -143,6 +143,7 @@ points! {
     BackupAheadOfDisk = "a backup completes that was requested while its server was ahead of its disk",
     StopAheadOfDisk = "a server is asked to stop while it is ahead of its disk",
     KilledAheadOfDisk = "a server is killed or loses power while it is ahead of its disk",
+    WritesAbandoned = "a client abandons a connection with unanswered writes, and its server does not notice",
 }
 
 impl CoveragePoint {

@@ -25,6 +25,7 @@ mod repetitions;
 mod sessions;
 mod stream_items;
 mod subtree_items;
+mod unnumbered;
 mod watch_oracle;
 
 use std::sync::Arc;
@@ -57,6 +58,7 @@ pub(crate) use registers::Registers;
 pub(crate) use sessions::SessionCheck;
 pub(crate) use stream_items::StreamItems;
 pub(crate) use subtree_items::SubtreeItems;
+pub(crate) use unnumbered::{UNNUMBERED_NODE, WriteId};
 
 use crate::Failure;
 

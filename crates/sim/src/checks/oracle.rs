@@ -16,6 +16,7 @@ use crate::Failure;
 use crate::checks::coverage::Coverage;
 use crate::checks::ownership::Ownership;
 use crate::checks::reference::ReferenceHistory;
+use crate::checks::unnumbered::{UnnumberedWrites, WriteId};
 use crate::checks::watch_oracle::WatchOracle;
 use crate::checks::{Checker, Cluster, ServerEvent, StreamItems, SubtreeItems};
 use writes::check_write;
@@ -36,6 +37,7 @@ struct OracleState {
     reference: ReferenceHistory,
     servers: BTreeMap<ServerId, Replica>,
     owners: Ownership,
+    unnumbered: UnnumberedWrites,
     counters: OracleCounters,
 }
 
@@ -81,6 +83,7 @@ impl Oracle {
             reference: ReferenceHistory::new(coverage),
             servers: BTreeMap::new(),
             owners: Ownership::default(),
+            unnumbered: UnnumberedWrites::default(),
             counters: OracleCounters::default(),
         };
         Self { max_requests: limits.requests_per_client, state: Arc::new(Mutex::new(state)) }
@@ -122,6 +125,16 @@ impl Oracle {
     /// Returns whether a subtree still owes an item up to `end`.
     pub(crate) fn is_subtree_behind(&self, subtree: &SubtreeItems, end: Zxid) -> bool {
         subtree.is_behind(end, &self.state.lock().reference)
+    }
+
+    /// Registers the next write of a client without request numbers.
+    pub(crate) fn next_unnumbered_write(&self) -> WriteId {
+        self.state.lock().unnumbered.next()
+    }
+
+    /// Checks the reply that such a client has received for a write.
+    pub(crate) fn unnumbered_reply(&self, id: WriteId, reply: &Reply) -> CheckResult {
+        self.state.lock().unnumbered.answered(id, reply)
     }
 
     pub(crate) fn input(&self, server: ServerId, input: &Input) {
@@ -240,11 +253,13 @@ impl Oracle {
         ) -> CheckResult,
     ) {
         let mut state = self.state.lock();
-        let OracleState { reference, servers, owners, counters } = &mut *state;
+        let OracleState { reference, servers, owners, unnumbered, counters } = &mut *state;
         let replica = servers.entry(server).or_default();
         let checked = checker.with_cluster(|cluster| {
             reference.replay(&cluster.ghost)?;
-            owners.committed(reference.after_first(owners.checked()), &cluster.keeping_epochs)?;
+            let news = reference.after_first(owners.checked());
+            unnumbered.committed(news)?;
+            owners.committed(news, &cluster.keeping_epochs)?;
             check(replica, reference, cluster, owners, counters)
         });
         drop(state);

@@ -67,6 +67,14 @@ impl Entry {
         matches!(self.txn, Txn::CloseSession { .. })
     }
 
+    /// Returns the new data of `node`, if the transaction does nothing but set it.
+    pub(crate) fn data_set_at(&self, node: &str) -> Option<&[u8]> {
+        match &self.txn {
+            Txn::SetData { path, data, .. } if path.as_str() == node => data.as_deref(),
+            _ => None,
+        }
+    }
+
     /// Returns whether the transaction has the form in which a leader logs the resumption of a session.
     pub(crate) fn is_resumption(&self) -> bool {
         self.txn == Txn::Refused(ErrorCode::SessionMoved.into())

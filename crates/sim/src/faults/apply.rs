@@ -29,6 +29,10 @@ impl World {
                 self.with_client_links(process, |links| links.clock.set_rate(rate))
             }
             Fault::Contend(process, recipe, duration) => self.contend(process, recipe, duration),
+            Fault::Roam(duration) => {
+                self.roam(duration);
+                true
+            }
             Fault::Restart(server) => self.start(server),
             Fault::Bounce(server) => {
                 let ran = self.stop(server);

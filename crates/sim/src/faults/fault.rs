@@ -146,6 +146,9 @@ pub enum Fault {
     /// Asks the server to stop, and starts it again as soon as it has stopped.
     #[doc(hidden)]
     RestartCleanly(ServerId),
+    /// Starts a new client process without request numbers. For this long, it writes, abandons connections and moves.
+    #[doc(hidden)]
+    Roam(#[serde(with = "duration")] Duration),
 }
 
 /// What a client uses in [`Fault::Contend`].
@@ -226,6 +229,7 @@ impl Fault {
             | Self::ExpireSession(_)
             | Self::ClientClockRate(..)
             | Self::Contend(..)
+            | Self::Roam(_)
             | Self::RemoveMembers(_)
             | Self::Reconnect(_) => (None, None),
         };

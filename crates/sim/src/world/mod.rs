@@ -8,6 +8,7 @@ mod directed_tests;
 mod investigation;
 mod lifecycle;
 mod process;
+mod roamer;
 mod runner;
 mod server;
 #[cfg(test)]
