@@ -33,6 +33,10 @@ impl World {
                 self.roam(duration);
                 true
             }
+            Fault::Ambush => {
+                self.ambush();
+                true
+            }
             Fault::Restart(server) => self.start(server),
             Fault::Bounce(server) => {
                 let ran = self.stop(server);

@@ -149,6 +149,9 @@ pub enum Fault {
     /// Starts a new client process without request numbers. For this long, it writes, abandons connections and moves.
     #[doc(hidden)]
     Roam(#[serde(with = "duration")] Duration),
+    /// Like [`Roam`](Self::Roam), but also injects faults that take the leader from the client's server while it has unanswered writes.
+    #[doc(hidden)]
+    Ambush,
 }
 
 /// What a client uses in [`Fault::Contend`].
@@ -230,6 +233,7 @@ impl Fault {
             | Self::ClientClockRate(..)
             | Self::Contend(..)
             | Self::Roam(_)
+            | Self::Ambush
             | Self::RemoveMembers(_)
             | Self::Reconnect(_) => (None, None),
         };

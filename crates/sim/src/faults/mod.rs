@@ -1,6 +1,7 @@
 //! Faults, and when they happen.
 
 pub(crate) mod ailments;
+mod ambush;
 mod apply;
 mod commands;
 pub(crate) mod contention;

@@ -27,6 +27,7 @@ pub(crate) use contender::LONGEST_SESSION;
 pub use counters::WorldCounters;
 pub(crate) use lifecycle::STORAGE_TIMEOUT;
 pub use process::Process;
+pub(crate) use roamer::Roamer;
 pub(crate) use runner::chosen_seeds;
 pub use runner::{check, check_determinism, check_with};
 pub use server::SimServer;

@@ -210,6 +210,7 @@ pub(crate) fn describe_fault(fault: &Fault) -> String {
         Fault::SlowDisk(a, delay) => format!("each sync of the disk of S{a} takes {delay:?} longer"),
         Fault::RestartCleanly(a) => format!("S{a} is stopped cleanly and restarted"),
         Fault::Roam(_) => "a client without request numbers begins to work".to_owned(),
+        Fault::Ambush => "the next faults are aimed at a new client without request numbers".to_owned(),
         Fault::Release(..)
         | Fault::Repair(..)
         | Fault::Restart(..)
