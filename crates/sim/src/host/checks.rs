@@ -17,7 +17,7 @@ use quorate::types::{ClusterId, ServerId, Time, Zxid};
 use super::network::domain;
 use crate::checks::{Checker, Ensembles, Holders, Leases, Ledger, Oracle, Probe, Reach, ServerEvent};
 use crate::disk::SimDisk;
-use crate::machine::SimStorage;
+use crate::machine::{ServerSettings, SimStorage};
 use crate::{Actor, CoveragePoint, Trace, World, WorldCounters};
 
 /// The checks of all ensembles on the hosts of a world.
@@ -187,6 +187,7 @@ impl EnsembleChecks {
                 view.damaged |= last.is_some();
             });
         }
+        self.checker.change_view(server, |view| view.settings = ServerSettings::of(start.config));
         run
     }
 

@@ -1,3 +1,4 @@
+use quorate::hooks;
 use quorate::peer::PeerConfig;
 
 /// The optional settings of a server that change what the checks may expect of it.
@@ -10,6 +11,13 @@ pub(crate) struct ServerSettings {
 }
 
 impl ServerSettings {
+    pub(crate) const fn of(config: &PeerConfig) -> Self {
+        Self {
+            keeps_clients: hooks::keeps_clients_during_election(config),
+            answers_before_local_sync: hooks::answers_before_local_sync(config),
+        }
+    }
+
     pub(crate) fn apply_to(self, config: &mut PeerConfig) {
         config.set_keeps_clients_during_election(self.keeps_clients);
         config.set_answers_before_local_sync(self.answers_before_local_sync);

@@ -64,7 +64,7 @@ impl World {
         peer.timing = machine.timing.clone().unwrap_or_else(|| inner.config.timing.clone());
         peer.limits = inner.config.limits.clone();
         machine.settings.apply_to(&mut peer);
-        inner.checker().change_view(server, |view| view.settings = machine.settings);
+        inner.checker().change_view(server, |view| view.settings = ServerSettings::of(&peer));
         peer.set_machines(machine.program.clone());
         quorate::hooks::simulate_machines(&mut peer);
         if let Some((hashing, encoding)) = machine.task_times {
