@@ -1,16 +1,18 @@
 //! The clients of a `Peer`. After a reconnect, each resumes its session and sends its unanswered writes again.
 
-use std::collections::{BTreeMap, VecDeque};
+mod connection;
 
-use quorate::peer::{ClientRequest, CloseReason, Connected, Input, Reply, Request, SessionRequest};
+use std::collections::BTreeMap;
+
+use quorate::peer::{CloseReason, Connected, Input, Reply, Request, SessionRequest};
 use quorate::types::{
     ClientId, ErrorCode, Identity, NumberedRequest, Password, RequestId, SessionId, Time, Write, Zxid,
 };
 
-use crate::invariants::responses::{OpenRequests, Sent};
 use crate::invariants::sessions::Sessions;
 use crate::invariants::tree::Tree;
 use crate::invariants::{Verdict, ensure};
+use connection::Connection;
 
 pub const CLIENTS: usize = 3;
 
@@ -43,16 +45,6 @@ struct Client {
     waiting: Vec<Request>,
 }
 
-struct Connection {
-    id: ClientId,
-    server: usize,
-    /// The session, from when the server accepts the connection until it closes it.
-    session: Option<SessionId>,
-    /// The inputs that have not reached the server yet.
-    in_flight: VecDeque<Input>,
-    requests: OpenRequests,
-}
-
 impl Clients {
     pub fn connect(&mut self, client: usize, server: usize) {
         let index = self.connections.len();
@@ -67,10 +59,7 @@ impl Clients {
             identities: vec![Identity::new("super", "")],
             accepts_read_only: false,
         };
-        let id = ClientId::new(index as u64);
-        let in_flight = [Input::Connect(id, request)].into();
-        let requests = OpenRequests::new(*last_seen);
-        self.connections.push(Connection { id, server, session: None, in_flight, requests });
+        self.connections.push(Connection::new(ClientId::new(index as u64), server, request));
     }
 
     pub fn send(&mut self, client: usize, request: Request, now: Time) {
@@ -184,13 +173,6 @@ impl Clients {
             }
         }
         Ok(())
-    }
-}
-
-impl Connection {
-    fn send(&mut self, request: Request, newest_seen: Zxid, time: Time) {
-        let tag = self.requests.push(Sent { request: request.clone(), newest_seen, time });
-        self.in_flight.push_back(Input::Request(ClientRequest { client: self.id, tag, request }));
     }
 }
 
