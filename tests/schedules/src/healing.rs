@@ -1,11 +1,12 @@
 //! The end of each run, which checks liveness: all servers are up, nothing is lost, and time passes only when nothing else can
-//! happen. Every server must then serve, and deliver some new entries.
+//! happen. Every server must then serve, deliver some new entries, and answer all requests.
 
 use std::time::Duration;
 
 use quorate::peer::Request;
 use quorate::types::{ExpectedVersion, Write};
 
+use crate::clients::Connection;
 use crate::invariants::{Invariant, Verdict};
 use crate::random::Random;
 use crate::setup::Subject;
@@ -31,7 +32,10 @@ pub fn heal(world: &mut World) -> Verdict {
     world.network.drop_all_in_flight();
     let mut random = Random::new(world.setup.seed, "healing");
     let servers = world.setup.servers;
-    (0..servers).try_for_each(|server| world.apply(Step::Start(server)))?;
+    for server in 0..servers {
+        world.apply(Step::Start(server))?;
+        world.apply(Step::ReportSpace { server, is_full: false })?;
+    }
     let deadline = world.now(0).time + DEADLINE;
     let mut goal = None;
     while world.now(0).time < deadline && world.steps.len() < MAX_STEPS {
@@ -41,10 +45,11 @@ pub fn heal(world: &mut World) -> Verdict {
                 world.apply(Step::Connect { client: CLIENT, server: random.below(servers) })?;
             } else if committed < *goal.get_or_insert(committed + NEW_ENTRIES) {
                 world.apply(write(world.setup.subject, random.below(servers)))?;
-            } else if is_everything_delivered(world) {
+            } else if is_everything_delivered(world) && world.clients.waiting().next().is_none() {
                 return Ok(());
             }
         }
+        keep_waiting_sessions_alive(world)?;
         world.apply(Step::Tick((0..servers).collect()))?;
         for _ in 0..STEPS_PER_TICK {
             let step = match random.try_pick(&world.ready_actors()) {
@@ -57,7 +62,19 @@ pub fn heal(world: &mut World) -> Verdict {
         }
     }
     let serving = world.servers_where(|server| server.serving.is_some());
+    if serving.len() == servers
+        && let Some(Connection { id, server, .. }) = world.clients.waiting().next()
+    {
+        return Err(Invariant::RequestsAnswered.violated(format!("{id:?} still waits for server {server}")));
+    }
     Err(Invariant::Progress.violated(format!("the ensemble does not recover; {serving:?} are serving")))
+}
+
+/// Prevents expiries, which would close a connection and so hide that its server has forgotten a request.
+fn keep_waiting_sessions_alive(world: &mut World) -> Verdict {
+    let step = |waiting: &Connection| Step::KeepAlive { server: waiting.server, connection: waiting.id };
+    let steps: Vec<_> = world.clients.waiting().map(step).collect();
+    steps.into_iter().try_for_each(|step| world.apply(step))
 }
 
 fn write(subject: Subject, server: usize) -> Step {

@@ -43,6 +43,12 @@ impl Random {
         (0..bound).filter(|_| self.chance(probability)).collect()
     }
 
+    /// Like [`subset`](Self::subset), with one of these probabilities.
+    pub fn share(&mut self, bound: usize, probabilities: &[f64]) -> BTreeSet<usize> {
+        let probability = self.pick(probabilities);
+        self.subset(bound, probability)
+    }
+
     /// Returns `count` of the choices, or all of them if there are fewer.
     pub fn sample(&mut self, choices: impl IntoIterator<Item = usize>, count: usize) -> BTreeSet<usize> {
         let mut chosen = Vec::from_iter(choices);

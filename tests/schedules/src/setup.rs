@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use quorate::peer::{Ensemble, Limits, Member};
 use quorate::types::{ServerId, Voter, VoterList};
 
+use crate::clients::CLIENTS;
 use crate::random::Random;
 
 #[derive(Clone, Debug)]
@@ -20,6 +21,8 @@ pub struct Setup {
     pub limits: Limits,
     /// The size of a `Consensus`'s snapshots. Large ones have several chunks.
     pub snapshot_len: usize,
+    /// The clients that send their writes without request numbers.
+    pub unnumbered: BTreeSet<usize>,
     pub rates: Rates,
 }
 
@@ -56,6 +59,8 @@ pub struct Rates {
     pub freeze: f64,
     /// For each disk in each round: it completes nothing.
     pub stall: f64,
+    /// All disks are full, so the leader denies the writes that add data.
+    pub full_disks: f64,
     /// For each step: a small fault, such as a lost, duplicated or reordered message.
     pub noise: f64,
     /// For each step: a proposal, or some requests of a client.
@@ -70,7 +75,12 @@ impl Setup {
             random.pick(&[(1, 2), (2, 1), (3, 0), (3, 0), (3, 0), (3, 1), (3, 2), (4, 0), (5, 0), (5, 1)]);
         let servers = voters + observers;
         let voters = random.sample(0..servers, voters);
-        let rates = Rates::draw(random);
+        let mut rates = Rates::draw(random);
+        let unnumbered = random.share(CLIENTS, &[0.0, 0.6, 1.0, 1.0]);
+        // The model of numbered writes expects that each of them is logged.
+        if unnumbered.len() < CLIENTS {
+            rates.full_disks = 0.0;
+        }
         Self {
             seed,
             subject: if seed.is_multiple_of(2) { Subject::Consensus } else { Subject::Peer },
@@ -82,9 +92,12 @@ impl Setup {
                 snapshot_chunk: random.pick(&[128, 512, 1 << 18]),
                 log_window: random.pick(&[1, 4, 10_000]),
                 last_counter: random.pick(&[4, 12, u32::MAX, u32::MAX]),
+                // With a small budget responses are deferred, and committed entries wait behind them.
+                answer_work: random.pick(&[1, 4_000]),
                 ..Limits::default()
             },
             snapshot_len: if random.chance(0.02) { 300_000 } else { 8 },
+            unnumbered,
             rates,
         }
     }
@@ -110,6 +123,7 @@ impl Rates {
             forge: random.pick(&[0.0, 0.0, 0.5]),
             freeze: random.pick(&[0.0, 0.1, 0.4]),
             stall: random.pick(&[0.0, 0.1, 0.3]),
+            full_disks: random.pick(&[0.0, 0.0, 0.3]),
             noise: random.pick(&[0.0, 0.0, 0.01, 0.08]),
             load: random.pick(&[0.02, 0.05, 0.12]),
         }

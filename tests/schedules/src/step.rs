@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use quorate::peer::Request;
-use quorate::types::VoterList;
+use quorate::types::{ClientId, VoterList};
 
 use crate::network::MessageName;
 
@@ -27,6 +27,8 @@ pub enum Step {
     Jump { server: usize, millis: u64 },
     /// The storage completes a task. `task` is an index into the unfinished ones.
     Complete { server: usize, task: usize },
+    /// The storage reports that its disk is full, or has space again.
+    ReportSpace { server: usize, is_full: bool },
     /// Starts the server, unless it is running.
     Start(usize),
     /// The server is notified that it will stop, and then exits.
@@ -43,4 +45,6 @@ pub enum Step {
     Send { client: usize, request: Box<Request> },
     /// The next input of a connection reaches its server. `age` is the number of the client's newer connections.
     Receive { client: usize, age: usize },
+    /// The server is told to keep the session of a connection alive.
+    KeepAlive { server: usize, connection: ClientId },
 }

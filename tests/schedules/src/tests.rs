@@ -1,6 +1,7 @@
 use std::collections::BTreeSet;
 
 use quorate::consensus::Role;
+use quorate::peer::Request;
 
 use crate::event::{Event, Operation};
 use crate::invariants::Invariant;
@@ -8,7 +9,7 @@ use crate::message::Kind;
 use crate::setup::{Setup, Subject};
 use crate::step::Step;
 use crate::world::World;
-use crate::{run, shrink};
+use crate::{healing, run, shrink};
 
 #[test]
 fn fixed_schedules_pass_and_reach_every_phase() {
@@ -47,4 +48,13 @@ fn shrinker_keeps_only_the_step_that_fails() {
     let culprit = Step::Start(setup.servers);
     schedule.insert(100, culprit.clone());
     assert_eq!(shrink::shrink(&setup, schedule, Invariant::NoPanic), [culprit]);
+}
+
+#[test]
+fn healing_notices_a_request_without_a_response() {
+    let mut world = run::replay(World::new(Setup::draw(1), None), &[]).world;
+    world.apply(Step::Send { client: 0, request: Request::Heartbeat.into() }).expect("nothing is checked");
+    world.clients.take_input(0, 0).expect("the client is connected");
+    let verdict = healing::heal(&mut world).map_err(|violation| violation.invariant);
+    assert_eq!(verdict, Err(Invariant::RequestsAnswered));
 }

@@ -1,18 +1,25 @@
-//! The clients of a `Peer`. After a reconnect, each resumes its session and sends its unanswered writes again.
+//! The clients of a `Peer`. After a reconnect, each resumes its session.
+//!
+//! A client that numbers its writes then sends the unanswered ones again, as this library's client does. A client without request
+//! numbers never sends a write twice, like ZooKeeper's, so the outcome of its unanswered writes remains unknown.
 
 mod connection;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use quorate::peer::{CloseReason, Connected, Input, Reply, Request, SessionRequest};
 use quorate::types::{
-    ClientId, ErrorCode, Identity, NumberedRequest, Password, RequestId, SessionId, Time, Write, Zxid,
+    ClientId, ErrorCode, Identity, NumberedRequest, Password, RequestId, SessionId, Time, Transaction, Write,
+    Zxid,
 };
 
 use crate::invariants::sessions::Sessions;
 use crate::invariants::tree::Tree;
+use crate::invariants::unnumbered::UnnumberedWrites;
 use crate::invariants::{Verdict, ensure};
-use connection::Connection;
+use connection::State;
+
+pub use connection::Connection;
 
 pub const CLIENTS: usize = 3;
 
@@ -29,23 +36,32 @@ pub struct Clients {
     connections: Vec<Connection>,
     /// The newest zxid in any response.
     newest_seen: Zxid,
-    pub sessions: Sessions,
-    pub tree: Tree,
+    sessions: Sessions,
+    pub unnumbered: UnnumberedWrites,
+    tree: Tree,
 }
 
 #[derive(Default)]
 struct Client {
+    numbers_writes: bool,
     connections: Vec<usize>,
     /// The only connection whose responses the client still receives.
     current: Option<usize>,
     session: Option<(SessionId, Password)>,
     last_seen: Zxid,
+    /// The numbered writes without a response.
     open_writes: BTreeMap<RequestId, Write>,
     /// The requests that it sends once it is attached to a server.
     waiting: Vec<Request>,
 }
 
 impl Clients {
+    /// Creates the clients. Those in `unnumbered` send their writes without request numbers.
+    pub fn new(unnumbered: &BTreeSet<usize>) -> Self {
+        let client = |index| Client { numbers_writes: !unnumbered.contains(&index), ..Client::default() };
+        Self { clients: std::array::from_fn(client), ..Self::default() }
+    }
+
     pub fn connect(&mut self, client: usize, server: usize) {
         let index = self.connections.len();
         let Client { connections, current, session, last_seen, waiting, .. } = &mut self.clients[client];
@@ -63,22 +79,30 @@ impl Clients {
     }
 
     pub fn send(&mut self, client: usize, request: Request, now: Time) {
-        let Client { current: Some(index), open_writes, waiting, .. } = &mut self.clients[client] else {
+        let Client { current: Some(index), numbers_writes, open_writes, waiting, .. } =
+            &mut self.clients[client]
+        else {
             return;
         };
-        let Some(session) = self.connections[*index].session else { return waiting.push(request) };
+        let connection = &mut self.connections[*index];
+        let Some(session) = connection.session() else { return waiting.push(request) };
+        let unanswered = connection.requests.iter().filter_map(Request::as_write).count();
         match request {
-            Request::Write { .. } if open_writes.len() >= MAX_OPEN_WRITES => {}
+            Request::Write { .. } if unanswered >= MAX_OPEN_WRITES => {}
+            Request::Write { write, .. } if !*numbers_writes => {
+                let write = self.unnumbered.record_write(connection.id, write);
+                connection.send(Request::Write { write, number: None }, self.newest_seen, now);
+            }
             Request::Write { write, .. } => {
                 let id = self.sessions.record_write(session, write.clone());
                 open_writes.insert(id, write);
-                self.connections[*index].send(numbered_write(open_writes, id), self.newest_seen, now);
+                connection.send(numbered_write(open_writes, id), self.newest_seen, now);
             }
             _ => {
                 if request == Request::CloseSession {
                     self.sessions.record_close(session);
                 }
-                self.connections[*index].send(request, self.newest_seen, now);
+                connection.send(request, self.newest_seen, now);
             }
         }
     }
@@ -102,9 +126,24 @@ impl Clients {
         !self.clients[client].open_writes.is_empty()
     }
 
+    /// Returns the connections that are waiting for their servers, including abandoned ones.
+    pub fn waiting(&self) -> impl Iterator<Item = &Connection> {
+        self.connections.iter().filter(|connection| connection.is_waiting())
+    }
+
+    /// Records a committed transaction. `now` is known only if the servers share a clock.
+    pub fn record_commit(&mut self, zxid: Zxid, transaction: &Transaction, now: Option<Time>) -> Verdict {
+        let numbered = self.sessions.record_commit(transaction, now)?;
+        let unnumbered = self.unnumbered.record_commit(zxid, transaction)?;
+        if unnumbered.is_some() {
+            self.sessions.check_may_write(transaction.session)?;
+        }
+        self.tree.record_commit(zxid, transaction, numbered.or(unnumbered))
+    }
+
     pub fn handle_connected(&mut self, connected: &Connected, now: Time) {
         let connection = &mut self.connections[connected.client.number() as usize];
-        connection.session = Some(connected.session);
+        connection.state = State::Attached(connected.session);
         let is_current = |client: &Client| client.current == Some(connected.client.number() as usize);
         let Some(index) = self.clients.iter().position(is_current) else { return };
         let client = &mut self.clients[index];
@@ -120,7 +159,10 @@ impl Clients {
     pub fn handle_reply(&mut self, reply: &Reply) -> Verdict {
         let connection = &mut self.connections[reply.client.number() as usize];
         let sent = connection.requests.take(reply)?;
-        let session = connection.session.expect("only an open connection receives responses");
+        let session = connection.session().expect("only an open connection receives responses");
+        if let Request::Write { number: None, .. } = sent.request {
+            self.unnumbered.record_response(reply, session, &self.tree)?;
+        }
         let client = listener(&mut self.clients, reply.client);
         match reply.result.as_ref().err().map(|refusal| refusal.code) {
             Some(ErrorCode::SessionExpired) => return self.sessions.check_ended(session),
@@ -160,7 +202,7 @@ impl Clients {
             }
         }
         let connection = &mut self.connections[connection.number() as usize];
-        connection.session = None;
+        connection.state = State::Closed;
         connection.in_flight.clear();
         Ok(())
     }

@@ -5,7 +5,10 @@ mod history;
 mod proposals;
 pub mod responses;
 pub mod sessions;
+#[cfg(test)]
+mod tests;
 pub mod tree;
+pub mod unnumbered;
 
 pub use durability::Durability;
 pub use history::History;
@@ -49,6 +52,8 @@ pub enum Invariant {
     NoPanic,
     /// Once the faults end, all servers serve and commit.
     Progress,
+    /// Once the faults end, each request receives a response, unless the server closes its connection.
+    RequestsAnswered,
 }
 
 impl Invariant {

@@ -35,6 +35,10 @@ impl OpenRequests {
         self.last_tag
     }
 
+    pub fn iter(&self) -> impl Iterator<Item = &Request> {
+        self.open.values().map(|sent| &sent.request)
+    }
+
     /// Removes the request that `reply` answers. Only heartbeats may be answered out of order.
     pub fn take(&mut self, reply: &Reply) -> Verdict<Sent> {
         let sent = self.open.remove(&reply.tag).expect("a request has only one response");

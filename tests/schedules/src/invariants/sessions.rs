@@ -16,7 +16,7 @@ struct Session {
     life: Life,
     /// The time until which acknowledged heartbeats guarantee that the session lives.
     lease: Time,
-    /// The writes that the client has sent. Their request ids count from 1.
+    /// The writes that the client has sent with request ids, which count from 1.
     writes: Vec<Write>,
     executed: usize,
 }
@@ -61,8 +61,8 @@ impl Sessions {
                 ensure!(number <= self.session(id).executed, WriteOrder, "write {number} of {id} is skipped");
             }
             (_, Some(number)) => {
-                let Session { writes, executed, life, .. } = self.session(id);
-                ensure!(!matches!(life, Life::Ended(_)), SessionLifetime, "{id} writes after its end");
+                self.check_may_write(id)?;
+                let Session { writes, executed, .. } = self.session(id);
                 ensure!(number == *executed + 1, WriteOrder, "write {number} of {id} follows {executed}");
                 *executed = number;
                 return Ok(Some(writes[number - 1].clone()));
@@ -77,6 +77,12 @@ impl Sessions {
         let session = self.session(id);
         session.lease = session.lease.max(sent + session.timeout);
         self.check_lease(id)
+    }
+
+    /// Checks a session whose write is committed.
+    pub fn check_may_write(&self, id: SessionId) -> Verdict {
+        ensure!(!matches!(self.0[&id].life, Life::Ended(_)), SessionLifetime, "{id} writes after its end");
+        Ok(())
     }
 
     /// Checks a session that a server has reported as ended.

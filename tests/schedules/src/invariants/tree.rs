@@ -13,7 +13,7 @@ pub const PATHS: [&str; 3] = ["/a", "/b", "/c"];
 pub struct Tree {
     /// For each path, the node after each change.
     changes: BTreeMap<String, BTreeMap<Zxid, Option<Node>>>,
-    /// The zxid of each executed write, and its error if it failed.
+    /// The zxid of each executed write with a request number, and its error if it failed.
     results: BTreeMap<(SessionId, RequestId), (Zxid, Option<ErrorCode>)>,
 }
 
@@ -33,14 +33,30 @@ impl Tree {
         self.results.get(&(session, id)).copied()
     }
 
+    /// Returns what `write` makes of its node if it is executed at `zxid`.
+    pub fn predict(&self, zxid: Zxid, session: SessionId, write: &Write) -> Result<Option<Node>, ErrorCode> {
+        let before =
+            self.changes.get(path_of(write)).and_then(|changes| *changes.range(..zxid).next_back()?.1);
+        match (write, before) {
+            (Write::Create { .. }, Some(_)) => Err(ErrorCode::NodeExists),
+            (Write::Create { .. }, None) => Ok(Some(Node { modified: zxid, owner: session })),
+            (_, None) => Err(ErrorCode::NoNode),
+            (Write::SetData { .. }, Some(old)) => Ok(Some(Node { modified: zxid, ..old })),
+            (_, Some(_)) => Ok(None),
+        }
+    }
+
     /// Records a committed transaction. `write` is the client's write that it executes, if any.
     pub fn record_commit(&mut self, zxid: Zxid, transaction: &Transaction, write: Option<Write>) -> Verdict {
         let Transaction { session, request, txn, .. } = transaction;
-        if let Some((write, request)) = write.zip(*request) {
-            let expected = self.execute(zxid, *session, &write).err();
+        if let Some(write) = write {
+            let outcome = self.predict(zxid, *session, &write);
             let found = if let Txn::Refused(refusal) = txn { Some(refusal.code) } else { None };
-            ensure!(found == expected, TreeModel, "{write:?} becomes {txn:?} at {zxid}");
-            self.results.insert((*session, request.id), (zxid, expected));
+            ensure!(found == outcome.err(), TreeModel, "{write:?} becomes {txn:?} at {zxid}");
+            if let Ok(node) = outcome {
+                self.changes.entry(path_of(&write).into()).or_default().insert(zxid, node);
+            }
+            self.results.extend(request.map(|request| ((*session, request.id), (zxid, found))));
         }
         for path in PATHS {
             let is_owned = self.node(path, zxid).is_some_and(|node| node.owner == *session);
@@ -50,20 +66,12 @@ impl Tree {
         }
         Ok(())
     }
+}
 
-    fn execute(&mut self, zxid: Zxid, session: SessionId, write: &Write) -> Result<(), ErrorCode> {
-        let (Write::Create { path, .. } | Write::SetData { path, .. } | Write::Delete { path, .. }) = write
-        else {
-            unreachable!("clients send no other writes");
-        };
-        let node = match (write, self.node(path.as_str(), zxid)) {
-            (Write::Create { .. }, Some(_)) => return Err(ErrorCode::NodeExists),
-            (Write::Create { .. }, None) => Some(Node { modified: zxid, owner: session }),
-            (_, None) => return Err(ErrorCode::NoNode),
-            (Write::SetData { .. }, Some(old)) => Some(Node { modified: zxid, ..old }),
-            (_, Some(_)) => None,
-        };
-        self.changes.entry(path.as_str().into()).or_default().insert(zxid, node);
-        Ok(())
-    }
+fn path_of(write: &Write) -> &str {
+    let (Write::Create { path, .. } | Write::SetData { path, .. } | Write::Delete { path, .. }) = write
+    else {
+        unreachable!("clients send no other writes");
+    };
+    path.as_str()
 }

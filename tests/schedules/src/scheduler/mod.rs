@@ -117,6 +117,11 @@ impl<'a> Scheduler<'a> {
                 self.world.apply(Step::Start(server))?;
             }
         }
+        if self.rates.full_disks > 0.0 {
+            let is_full = self.random.chance(self.rates.full_disks);
+            (0..self.servers)
+                .try_for_each(|server| self.world.apply(Step::ReportSpace { server, is_full }))?;
+        }
         // These reports save the many steps until a timeout.
         if self.random.chance(0.6) {
             for &(peer, server) in

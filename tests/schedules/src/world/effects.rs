@@ -135,8 +135,7 @@ impl World {
             self.events.push((Event::RetryRecognised, server));
         }
         let now = (self.setup.clocks == Clocks::Shared).then_some(self.clocks[server]);
-        let write = self.clients.sessions.record_commit(&transaction, now)?;
-        self.clients.tree.record_commit(zxid, &transaction, write)
+        self.clients.record_commit(zxid, &transaction, now)
     }
 
     fn handle_output(&mut self, server: usize, output: Output) -> Verdict {

@@ -69,7 +69,7 @@ impl World {
             disks: servers.clone().map(|_| Disk::default()).collect(),
             clocks: vec![Time::ZERO; setup.servers],
             network: Network::default(),
-            clients: Clients::default(),
+            clients: Clients::new(&setup.unnumbered),
             history: History::default(),
             proposals: Proposals::default(),
             durability: Durability::default(),
@@ -92,6 +92,12 @@ impl World {
             Step::Tick(servers) => self.tick(&servers)?,
             Step::Jump { server, millis } => self.pass_time(&[server].into(), Duration::from_millis(millis)),
             Step::Complete { server, task } => self.complete(server, task)?,
+            Step::ReportSpace { server, is_full } => {
+                if is_full {
+                    self.clients.unnumbered.record_full_disk();
+                }
+                self.input(server, Input::DiskFull(is_full))?;
+            }
             Step::Start(server) => self.start(server)?,
             Step::Stop(server) => {
                 self.input(server, Input::Stop)?;
@@ -107,6 +113,7 @@ impl World {
             Step::Connect { client, server } => self.clients.connect(client, server),
             Step::Send { client, request } => self.clients.send(client, *request, self.clocks[0]),
             Step::Receive { client, age } => self.receive(client, age)?,
+            Step::KeepAlive { server, connection } => self.input(server, Input::KeepAlive(connection))?,
         }
         Ok(())
     }
