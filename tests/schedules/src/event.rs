@@ -24,6 +24,7 @@ pub enum Event {
     Expired,
     /// A leader recognised a write that a client had sent before.
     RetryRecognised,
+    WatchFired,
 }
 
 /// The kind of a `LogOp`.

@@ -28,6 +28,7 @@ fn fixed_schedules_pass_and_reach_every_phase() {
     }
     assert!(seen.contains(&(Subject::Peer, Event::Expired)));
     assert!(seen.contains(&(Subject::Peer, Event::RetryRecognised)));
+    assert!(seen.contains(&(Subject::Peer, Event::WatchFired)));
 }
 
 #[test]

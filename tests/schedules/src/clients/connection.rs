@@ -6,6 +6,7 @@ use quorate::peer::{ClientRequest, Input, Request, SessionRequest};
 use quorate::types::{ClientId, SessionId, Time, Zxid};
 
 use crate::invariants::responses::{OpenRequests, Sent};
+use crate::invariants::watches::Watches;
 
 pub struct Connection {
     pub id: ClientId,
@@ -14,6 +15,7 @@ pub struct Connection {
     /// The inputs that have not reached the server yet.
     pub in_flight: VecDeque<Input>,
     pub requests: OpenRequests,
+    pub watches: Watches,
 }
 
 /// The state of a connection at its server, which does not notice when a client abandons it.
@@ -27,13 +29,8 @@ pub enum State {
 impl Connection {
     pub fn new(id: ClientId, server: usize, request: SessionRequest) -> Self {
         let requests = OpenRequests::new(request.last_seen);
-        Self {
-            id,
-            server,
-            state: State::Connecting,
-            in_flight: [Input::Connect(id, request)].into(),
-            requests,
-        }
+        let in_flight = [Input::Connect(id, request)].into();
+        Self { id, server, state: State::Connecting, in_flight, requests, watches: Watches::default() }
     }
 
     pub fn send(&mut self, request: Request, newest_seen: Zxid, time: Time) {
@@ -43,6 +40,10 @@ impl Connection {
 
     pub fn session(&self) -> Option<SessionId> {
         if let State::Attached(session) = self.state { Some(session) } else { None }
+    }
+
+    pub fn is_attached_to(&self, server: usize) -> bool {
+        self.server == server && self.session().is_some()
     }
 
     /// Returns whether the server owes a response to something that it has received.

@@ -9,8 +9,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use quorate::peer::{CloseReason, Connected, Input, Reply, Request, SessionRequest};
 use quorate::types::{
-    ClientId, ErrorCode, Identity, NumberedRequest, Password, RequestId, SessionId, Time, Transaction, Write,
-    Zxid,
+    ClientId, ErrorCode, Identity, NumberedRequest, Password, RequestId, SessionId, Time, Transaction,
+    WatchEvent, Write, Zxid,
 };
 
 use crate::invariants::sessions::Sessions;
@@ -126,6 +126,11 @@ impl Clients {
         !self.clients[client].open_writes.is_empty()
     }
 
+    /// Returns the connections that a server has accepted and not closed, including abandoned ones.
+    pub fn attached_to(&self, server: usize) -> impl Iterator<Item = &Connection> {
+        self.connections.iter().filter(move |connection| connection.is_attached_to(server))
+    }
+
     /// Returns the connections that are waiting for their servers, including abandoned ones.
     pub fn waiting(&self) -> impl Iterator<Item = &Connection> {
         self.connections.iter().filter(|connection| connection.is_waiting())
@@ -160,6 +165,7 @@ impl Clients {
         let connection = &mut self.connections[reply.client.number() as usize];
         let sent = connection.requests.take(reply)?;
         let session = connection.session().expect("only an open connection receives responses");
+        connection.watches.record_response(&sent.request, reply, &self.tree)?;
         if let Request::Write { number: None, .. } = sent.request {
             self.unnumbered.record_response(reply, session, &self.tree)?;
         }
@@ -188,6 +194,17 @@ impl Clients {
             }
         }
         Ok(())
+    }
+
+    pub fn handle_events(&mut self, connection: ClientId, events: &[WatchEvent]) -> Verdict {
+        let watches = &mut self.connections[connection.number() as usize].watches;
+        events.iter().try_for_each(|event| watches.record_event(event, &self.tree))
+    }
+
+    /// Checks that a server has sent the events of all transactions that it has applied.
+    pub fn check_watches(&self, server: usize, applied: Zxid) -> Verdict {
+        self.attached_to(server)
+            .try_for_each(|connection| connection.watches.check_complete(applied, &self.tree))
     }
 
     pub fn handle_closed(&mut self, connection: ClientId, reason: CloseReason) -> Verdict {

@@ -9,6 +9,7 @@ pub mod sessions;
 mod tests;
 pub mod tree;
 pub mod unnumbered;
+pub mod watches;
 
 pub use durability::Durability;
 pub use history::History;
@@ -42,6 +43,8 @@ pub enum Invariant {
     TreeModel,
     /// A connection receives its responses in order, with zxids that never decrease.
     ResponseOrder,
+    /// While its connection is open, a watch reports exactly the changes of its node, in order and before any response shows them.
+    WatchEvents,
     /// A sync or a linearizable read includes everything that any client has seen before.
     Linearizability,
     /// No server halts, or reports a fault that did not happen.

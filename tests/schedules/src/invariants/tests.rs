@@ -1,13 +1,14 @@
 //! Short histories that violate an invariant.
 
-use quorate::peer::{Answer, Reply};
+use quorate::peer::{Answer, Reply, Request, WatchRequest};
 use quorate::types::{
     Acl, ClientId, CreateMode, Epoch, ErrorCode, Lifetime, Origin, SessionId, Transaction, Txn, WallTime,
-    Write, Zxid,
+    WatchEvent, WatchEventKind, WatchMode, Write, Zxid,
 };
 
 use super::tree::Tree;
 use super::unnumbered::UnnumberedWrites;
+use super::watches::Watches;
 use super::{Invariant, Verdict};
 use crate::setup::server_id;
 
@@ -130,5 +131,45 @@ fn denied_write_that_takes_effect_is_noticed_in_either_order() -> Verdict {
     assert_violates(session.answer(1, Err(ErrorCode::SessionMoved)), Invariant::TreeModel);
     session.answer(1, Err(ErrorCode::SessionMoved))?;
     assert_violates(session.commit(&second), Invariant::WriteOrder);
+    Ok(())
+}
+
+/// Returns persistent watches on `/a` and `/b`, and a tree in which those nodes were then created in that order.
+fn watched_tree() -> Verdict<(Watches, Tree)> {
+    let (mut watches, mut session) = (Watches::default(), Session::default());
+    for path in ["/a", "/b"] {
+        let request = Request::Watch(WatchRequest::Add { path: path.into(), mode: WatchMode::Persistent });
+        watches.record_response(&request, &reply(0, Ok(Answer::Done)), &session.tree)?;
+        let transaction = session.create(OLD, path);
+        session.commit(&transaction)?;
+    }
+    Ok((watches, session.tree))
+}
+
+fn created(path: &str, counter: u32) -> WatchEvent {
+    let path = path.parse().expect("the path is valid");
+    WatchEvent { zxid: zxid(counter), kind: WatchEventKind::Created, path }
+}
+
+#[test]
+fn response_before_its_watch_event_is_noticed() -> Verdict {
+    let (mut watches, tree) = watched_tree()?;
+    let verdict = watches.record_response(&Request::Sync, &reply(1, Ok(Answer::Done)), &tree);
+    assert_violates(verdict, Invariant::WatchEvents);
+    Ok(())
+}
+
+#[test]
+fn skipped_watch_event_is_noticed() -> Verdict {
+    let (mut watches, tree) = watched_tree()?;
+    assert_violates(watches.record_event(&created("/b", 2), &tree), Invariant::WatchEvents);
+    Ok(())
+}
+
+#[test]
+fn duplicated_watch_event_is_noticed() -> Verdict {
+    let (mut watches, tree) = watched_tree()?;
+    watches.record_event(&created("/a", 1), &tree)?;
+    assert_violates(watches.record_event(&created("/a", 1), &tree), Invariant::WatchEvents);
     Ok(())
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use quorate::types::{ErrorCode, RequestId, SessionId, Transaction, Txn, Write, Zxid};
+use quorate::types::{ErrorCode, RequestId, SessionId, Transaction, Txn, WatchEventKind, Write, Zxid};
 
 use super::{Verdict, ensure};
 
@@ -27,6 +27,17 @@ impl Tree {
     /// Returns a node as it was after the transaction `at`.
     pub fn node(&self, path: &str, at: Zxid) -> Option<Node> {
         *self.changes.get(path)?.range(..=at).next_back()?.1
+    }
+
+    /// Returns the first change of a node after the transaction `after`.
+    pub fn next_change(&self, path: &str, after: Zxid) -> Option<(Zxid, WatchEventKind)> {
+        let (zxid, node) = self.changes.get(path)?.range(after..).find(|(zxid, _)| **zxid > after)?;
+        let kind = match (self.node(path, after), node) {
+            (None, _) => WatchEventKind::Created,
+            (_, None) => WatchEventKind::Deleted,
+            _ => WatchEventKind::DataChanged,
+        };
+        Some((*zxid, kind))
     }
 
     pub fn result(&self, session: SessionId, id: RequestId) -> Option<(Zxid, Option<ErrorCode>)> {

@@ -1,8 +1,8 @@
 //! The work for the servers: proposals, the requests of clients, and membership changes.
 
 use quorate::consensus::Role;
-use quorate::peer::{MemberChange, ReadLevel, Request};
-use quorate::types::{Acl, CreateMode, ExpectedVersion, Read, Write};
+use quorate::peer::{MemberChange, ReadLevel, Request, WatchRequest};
+use quorate::types::{Acl, CreateMode, ExpectedVersion, Read, WatchMode, Write};
 
 use super::Scheduler;
 use crate::clients::CLIENTS;
@@ -38,8 +38,11 @@ impl Scheduler<'_> {
         let write = match self.random.below(100) {
             0 => return Request::CloseSession,
             1..15 => return Request::Heartbeat,
-            15..35 => return Request::Sync,
-            35..60 => return Request::Read { read: Read::Get { path }, level, watch: false },
+            15..30 => return Request::Sync,
+            30..36 => return Request::Watch(WatchRequest::Add { path, mode: WatchMode::Persistent }),
+            36..60 => {
+                return Request::Read { read: Read::Get { path }, level, watch: self.random.chance(0.5) };
+            }
             60..75 => Write::Create { path, data: None, acl: Acl::open(), mode: CreateMode::EPHEMERAL },
             75..92 => Write::SetData { path, data: None, expected: ExpectedVersion::Any },
             _ => Write::Delete { path, expected: ExpectedVersion::Any },

@@ -142,6 +142,10 @@ impl World {
         match output {
             Output::Connected(connected) => self.clients.handle_connected(&connected, self.clocks[server]),
             Output::Reply(reply) => self.clients.handle_reply(&reply)?,
+            Output::WatchEvents { client, events } => {
+                self.events.push((Event::WatchFired, server));
+                self.clients.handle_events(client, &events)?;
+            }
             Output::Closed { client, reason } => self.clients.handle_closed(client, reason)?,
             Output::Halt(reason) => return Err(Invariant::NoFalseAlarm.violated(reason)),
             Output::Event(PeerEvent::SessionExpired { .. }) => self.events.push((Event::Expired, server)),

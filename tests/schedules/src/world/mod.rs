@@ -151,7 +151,8 @@ impl World {
         let Some(process) = &mut self.servers[server].process else { return Ok(()) };
         call(process, now);
         let effects = process.poll_effects(&self.setup, now)?;
-        effects.into_iter().try_for_each(|effect| self.carry_out(server, effect))
+        effects.into_iter().try_for_each(|effect| self.carry_out(server, effect))?;
+        self.clients.check_watches(server, self.history.last_of(self.servers[server].delivered))
     }
 
     fn input(&mut self, server: usize, input: Input) -> Verdict {
