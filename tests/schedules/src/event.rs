@@ -25,6 +25,13 @@ pub enum Event {
     /// A leader recognised a write that a client had sent before.
     RetryRecognised,
     WatchFired,
+    /// A response showed an entry that was not yet durable on its server.
+    AnsweredAheadOfDisk,
+}
+
+impl Event {
+    /// The events that only the optional settings of a `Peer` cause. A search reports how often they occurred.
+    pub const OF_SETTINGS: [Self; 1] = [Self::AnsweredAheadOfDisk];
 }
 
 /// The kind of a `LogOp`.

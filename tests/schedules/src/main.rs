@@ -28,6 +28,7 @@ mod world;
 
 use std::process::ExitCode;
 
+use event::Event;
 use invariants::Violation;
 use run::Outcome;
 use setup::Setup;
@@ -64,11 +65,19 @@ fn main() -> ExitCode {
 /// Returns the number of failed schedules.
 fn search(first: u64, count: u64) -> usize {
     let mut failures = 0;
+    let mut reached = Event::OF_SETTINGS.map(|event| (event, 0));
     for done in 1..=count {
-        failures += report(&run::explore(World::new(Setup::draw(first.wrapping_add(done - 1)), None)));
+        let outcome = run::explore(World::new(Setup::draw(first.wrapping_add(done - 1)), None));
+        failures += report(&outcome);
+        for (counted, times) in &mut reached {
+            *times += outcome.world.events.iter().filter(|(event, _)| event == counted).count();
+        }
         if done % 1_000 == 0 || done == count {
             println!("{failures} of {done} schedules failed");
         }
+    }
+    for (event, times) in reached {
+        println!("{event:?} occurred {times} times");
     }
     failures
 }

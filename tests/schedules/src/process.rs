@@ -9,7 +9,7 @@ use quorate::types::{ClusterId, Epoch, Lane, Now, ServerId, Time, Zxid};
 use crate::disk::{Disk, finish};
 use crate::invariants::{Invariant, Verdict, ensure};
 use crate::message::{from_consensus, to_consensus};
-use crate::setup::{Setup, Subject, server_id};
+use crate::setup::{Setup, Subject, server_id, server_index};
 
 pub enum Process {
     Consensus(Box<Consensus>),
@@ -48,6 +48,7 @@ impl Process {
         }
         let mut config = PeerConfig::new(ClusterId::new(1), id, setup.ensemble(&setup.voters), seed);
         config.limits = setup.limits.clone();
+        config.set_answers_before_local_sync(setup.answering_early.contains(&server_index(id)));
         let mut state = None;
         if let Some(zxid) = recovered.snapshot {
             let mut restore = StateRestore::new(&config);

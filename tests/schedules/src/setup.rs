@@ -23,6 +23,10 @@ pub struct Setup {
     pub snapshot_len: usize,
     /// The clients that send their writes without request numbers.
     pub unnumbered: BTreeSet<usize>,
+    /// The servers that answer before their own disks have synced.
+    pub answering_early: BTreeSet<usize>,
+    /// The server whose disk usually completes a task only after all messages in flight have arrived.
+    pub slow_disk: Option<usize>,
     pub rates: Rates,
 }
 
@@ -74,6 +78,8 @@ impl Setup {
         let (voters, observers) =
             random.pick(&[(1, 2), (2, 1), (3, 0), (3, 0), (3, 0), (3, 1), (3, 2), (4, 0), (5, 0), (5, 1)]);
         let servers = voters + observers;
+        let subject = if seed.is_multiple_of(2) { Subject::Consensus } else { Subject::Peer };
+        let peers = if subject == Subject::Peer { servers } else { 0 };
         let voters = random.sample(0..servers, voters);
         let mut rates = Rates::draw(random);
         let unnumbered = random.share(CLIENTS, &[0.0, 0.6, 1.0, 1.0]);
@@ -83,7 +89,7 @@ impl Setup {
         }
         Self {
             seed,
-            subject: if seed.is_multiple_of(2) { Subject::Consensus } else { Subject::Peer },
+            subject,
             servers,
             voters: draw_weights(random, voters, rates.weights),
             clocks: random.pick(&[Clocks::Shared, Clocks::Independent, Clocks::Independent]),
@@ -98,6 +104,8 @@ impl Setup {
             },
             snapshot_len: if random.chance(0.02) { 300_000 } else { 8 },
             unnumbered,
+            answering_early: random.share(peers, &[0.0, 0.5, 1.0]),
+            slow_disk: random.chance(0.3).then(|| random.below(servers)),
             rates,
         }
     }

@@ -26,9 +26,11 @@ fn fixed_schedules_pass_and_reach_every_phase() {
         assert!(seen.contains(&(Subject::Consensus, event)), "no schedule of `Consensus` has {event:?}");
         assert!(seen.contains(&(Subject::Peer, event)), "no schedule of `Peer` has {event:?}");
     }
-    assert!(seen.contains(&(Subject::Peer, Event::Expired)));
-    assert!(seen.contains(&(Subject::Peer, Event::RetryRecognised)));
-    assert!(seen.contains(&(Subject::Peer, Event::WatchFired)));
+    for event in
+        [Event::Expired, Event::RetryRecognised, Event::WatchFired].into_iter().chain(Event::OF_SETTINGS)
+    {
+        assert!(seen.contains(&(Subject::Peer, event)), "no schedule of `Peer` has {event:?}");
+    }
 }
 
 #[test]

@@ -72,6 +72,12 @@ pub fn check_commit_point(server: usize, disk: &Durable, zxid: Zxid) -> Verdict 
     Ok(())
 }
 
+/// Checks a response that shows the state at `zxid`, from a server that promises to show only what its own disk has.
+pub fn check_response(server: usize, disk: &Durable, zxid: Zxid) -> Verdict {
+    ensure!(disk.has(zxid), DurableFirst, "server {server} shows {zxid} before it has stored that entry");
+    Ok(())
+}
+
 /// Returns whether the servers have most of the weight in most of the groups that have any weight.
 ///
 /// This does not use the library's `Quorum`, so that a mistake there is noticed.

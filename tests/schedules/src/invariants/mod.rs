@@ -27,7 +27,8 @@ pub enum Invariant {
     LeaderCompleteness,
     /// A server serves only under an established leader, and once it has that leader's initial history.
     ServesWhenSynced,
-    /// A promise, an acknowledgement, a current epoch or a commit point refers only to what is durable.
+    /// A promise, an acknowledgement, a current epoch or a commit point refers only to what is durable. So does a response,
+    /// unless its server is set to answer before its own disk has synced.
     DurableFirst,
     /// An entry is committed only once it is durable on a quorum.
     QuorumCommit,

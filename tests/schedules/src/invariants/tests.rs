@@ -9,7 +9,8 @@ use quorate::types::{
 use super::tree::Tree;
 use super::unnumbered::UnnumberedWrites;
 use super::watches::Watches;
-use super::{Invariant, Verdict};
+use super::{Invariant, Verdict, durability};
+use crate::disk::Durable;
 use crate::setup::server_id;
 
 const SESSION: SessionId = SessionId::from_u64(1);
@@ -171,5 +172,13 @@ fn duplicated_watch_event_is_noticed() -> Verdict {
     let (mut watches, tree) = watched_tree()?;
     watches.record_event(&created("/a", 1), &tree)?;
     assert_violates(watches.record_event(&created("/a", 1), &tree), Invariant::WatchEvents);
+    Ok(())
+}
+
+#[test]
+fn response_ahead_of_the_disk_is_noticed() -> Verdict {
+    let disk = Durable { log: vec![zxid(1)], ..Durable::default() };
+    durability::check_response(0, &disk, zxid(1))?;
+    assert_violates(durability::check_response(0, &disk, zxid(2)), Invariant::DurableFirst);
     Ok(())
 }

@@ -15,7 +15,7 @@ use crate::event::{Event, Operation};
 use crate::invariants::Verdict;
 use crate::message::Kind;
 use crate::random::Random;
-use crate::setup::Rates;
+use crate::setup::{Rates, Subject};
 use crate::step::Step;
 use crate::world::{Actor, World};
 
@@ -176,6 +176,7 @@ impl<'a> Scheduler<'a> {
             4 => Some(Event::Issued(random.pick(&Operation::PHASES))),
             5..7 => Some(Event::Durable(random.pick(&Operation::PHASES))),
             7 => Some(random.pick(&[Event::Became(role), Event::Serving(role), Event::Committed])),
+            8 if self.world.setup.subject == Subject::Peer => Some(random.pick(&Event::OF_SETTINGS)),
             _ => None,
         }
     }
@@ -187,6 +188,11 @@ impl<'a> Scheduler<'a> {
             Actor::Channel(channel) => !(round.delays && round.broken.contains(&(channel.from, channel.to))),
             _ => !round.stalled.contains(actor),
         });
+        if let Some(slow) = self.world.setup.slow_disk
+            && random.chance(if actors.len() > 1 { 0.98 } else { 0.3 })
+        {
+            actors.retain(|actor| *actor != Actor::Disk(slow));
+        }
         let Some(priorities) = &mut round.priorities else { return random.try_pick(&actors) };
         let priority = |actor: &Actor| *priorities.entry(*actor).or_insert_with(|| random.below(1 << 30));
         let actor = actors.into_iter().max_by_key(priority)?;

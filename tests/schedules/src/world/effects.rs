@@ -2,7 +2,7 @@
 
 use quorate::codec;
 use quorate::consensus::{Role, StorageTask};
-use quorate::peer::{Message, Output, PeerEvent};
+use quorate::peer::{Message, Output, PeerEvent, Reply};
 use quorate::types::{EntryKind, Epoch, LogOp, Transaction, Txn, Zxid};
 use quorate::zab::Body;
 
@@ -99,7 +99,11 @@ impl World {
     /// Records that a `Peer` has applied everything up to `zxid`. It does not report the single entries.
     fn record_applied(&mut self, server: usize, zxid: Zxid) -> Verdict {
         if self.history.committed().binary_search(&zxid).is_err() {
-            let log = self.disks[server].durable.log.iter().copied().take_while(|entry| *entry <= zxid);
+            // A server that is ahead of its own disk has applied what other disks have.
+            let is_early = self.setup.answering_early.contains(&server);
+            let holder = self.disks.iter().find(|disk| is_early && disk.durable.has(zxid));
+            let log = &holder.unwrap_or(&self.disks[server]).durable.log;
+            let log = log.iter().copied().take_while(|entry| *entry <= zxid);
             for entry in log.skip(self.servers[server].delivered).collect::<Vec<_>>() {
                 self.record_delivery(server, entry)?;
             }
@@ -141,7 +145,7 @@ impl World {
     fn handle_output(&mut self, server: usize, output: Output) -> Verdict {
         match output {
             Output::Connected(connected) => self.clients.handle_connected(&connected, self.clocks[server]),
-            Output::Reply(reply) => self.clients.handle_reply(&reply)?,
+            Output::Reply(reply) => self.handle_reply(server, &reply)?,
             Output::WatchEvents { client, events } => {
                 self.events.push((Event::WatchFired, server));
                 self.clients.handle_events(client, &events)?;
@@ -155,6 +159,16 @@ impl World {
             _ => {}
         }
         Ok(())
+    }
+
+    fn handle_reply(&mut self, server: usize, reply: &Reply) -> Verdict {
+        let durable = &self.disks[server].durable;
+        if !self.setup.answering_early.contains(&server) {
+            durability::check_response(server, durable, reply.zxid)?;
+        } else if !durable.has(reply.zxid) {
+            self.events.push((Event::AnsweredAheadOfDisk, server));
+        }
+        self.clients.handle_reply(reply)
     }
 }
 
