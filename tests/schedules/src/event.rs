@@ -27,11 +27,22 @@ pub enum Event {
     WatchFired,
     /// A response showed an entry that was not yet durable on its server.
     AnsweredAheadOfDisk,
+    /// A connection outlived the loss of a leader, and received a response that needs the next one.
+    ClientKept,
+    /// A write that a server had received before it lost its leader was executed in a later epoch.
+    WriteCarriedOver,
+    /// A server that had kept clients until it was synchronised truncated its log.
+    TruncatedWithClients,
+    /// A server that had kept clients until it was synchronised installed a snapshot.
+    SnapshotWithClients,
 }
 
 impl Event {
     /// The events that only the optional settings of a `Peer` cause. A search reports how often they occurred.
-    pub const OF_SETTINGS: [Self; 1] = [Self::AnsweredAheadOfDisk];
+    pub const OF_SETTINGS: [Self; 5] = {
+        use Event::*;
+        [AnsweredAheadOfDisk, ClientKept, WriteCarriedOver, TruncatedWithClients, SnapshotWithClients]
+    };
 }
 
 /// The kind of a `LogOp`.

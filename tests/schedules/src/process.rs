@@ -48,6 +48,7 @@ impl Process {
         }
         let mut config = PeerConfig::new(ClusterId::new(1), id, setup.ensemble(&setup.voters), seed);
         config.limits = setup.limits.clone();
+        config.set_keeps_clients_during_election(setup.keeping.contains(&server_index(id)));
         config.set_answers_before_local_sync(setup.answering_early.contains(&server_index(id)));
         let mut state = None;
         if let Some(zxid) = recovered.snapshot {

@@ -23,6 +23,8 @@ pub struct Setup {
     pub snapshot_len: usize,
     /// The clients that send their writes without request numbers.
     pub unnumbered: BTreeSet<usize>,
+    /// The servers that keep their clients during an election.
+    pub keeping: BTreeSet<usize>,
     /// The servers that answer before their own disks have synced.
     pub answering_early: BTreeSet<usize>,
     /// The server whose disk usually completes a task only after all messages in flight have arrived.
@@ -51,6 +53,8 @@ pub enum Clocks {
 pub struct Rates {
     pub partition: f64,
     pub crash: f64,
+    /// A server loses its leader while requests are in flight, and usually finds one within a tick.
+    pub failover: f64,
     /// For each step: a request for a membership change.
     pub change_voters: f64,
     /// For each list of voters: it has weights.
@@ -87,6 +91,11 @@ impl Setup {
         if unnumbered.len() < CLIENTS {
             rates.full_disks = 0.0;
         }
+        // A client is kept only if its server and both leaders have the setting.
+        let keeping = random.share(peers, &[0.0, 0.7, 1.0, 1.0, 1.0]);
+        if keeping.is_empty() {
+            rates.failover = 0.0;
+        }
         Self {
             seed,
             subject,
@@ -104,6 +113,7 @@ impl Setup {
             },
             snapshot_len: if random.chance(0.02) { 300_000 } else { 8 },
             unnumbered,
+            keeping,
             answering_early: random.share(peers, &[0.0, 0.5, 1.0]),
             slow_disk: random.chance(0.3).then(|| random.below(servers)),
             rates,
@@ -125,6 +135,7 @@ impl Rates {
         Self {
             partition: random.pick(&[0.1, 0.4, 0.7]),
             crash: random.pick(&[0.0, 0.2, 0.6]),
+            failover: random.pick(&[0.0, 0.2, 0.5]),
             change_voters: random.pick(&[0.0, 0.005, 0.03]),
             weights: random.pick(&[0.0, 0.8]),
             replay: random.pick(&[0.0, 0.2, 0.6]),

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use quorate::peer::{CloseReason, Connected, Input, Reply, Request, SessionRequest};
 use quorate::types::{
-    ClientId, ErrorCode, Identity, NumberedRequest, Password, RequestId, SessionId, Time, Transaction,
+    ClientId, Epoch, ErrorCode, Identity, NumberedRequest, Password, RequestId, SessionId, Time, Transaction,
     WatchEvent, Write, Zxid,
 };
 
@@ -122,6 +122,15 @@ impl Clients {
         self.clients[client].current.is_some()
     }
 
+    /// Returns the server of a client's current connection.
+    pub fn server_of(&self, client: usize) -> Option<usize> {
+        Some(self.connections[self.clients[client].current?].server)
+    }
+
+    pub fn connection(&mut self, id: ClientId) -> &mut Connection {
+        &mut self.connections[id.number() as usize]
+    }
+
     pub fn has_open_writes(&self, client: usize) -> bool {
         !self.clients[client].open_writes.is_empty()
     }
@@ -222,6 +231,13 @@ impl Clients {
         connection.state = State::Closed;
         connection.in_flight.clear();
         Ok(())
+    }
+
+    /// Records that a server has stopped serving in `epoch`.
+    pub fn record_outage(&mut self, server: usize, epoch: Epoch) {
+        for connection in self.connections.iter_mut().filter(|connection| connection.is_attached_to(server)) {
+            connection.record_outage(epoch);
+        }
     }
 
     /// Closes all connections to a server that is down.

@@ -2,6 +2,7 @@
 
 pub mod durability;
 mod history;
+pub mod leaderless;
 mod proposals;
 pub mod responses;
 pub mod sessions;
@@ -48,6 +49,8 @@ pub enum Invariant {
     WatchEvents,
     /// A sync or a linearizable read includes everything that any client has seen before.
     Linearizability,
+    /// A server without a leader answers no heartbeat. It closes its clients immediately, or within one tick if it is set to keep them.
+    Leaderless,
     /// No server halts, or reports a fault that did not happen.
     NoFalseAlarm,
     /// After a `Peer` has handled a timeout, its next timeout is in the future.

@@ -35,6 +35,14 @@ impl OpenRequests {
         self.last_tag
     }
 
+    pub fn last_tag(&self) -> u64 {
+        self.last_tag
+    }
+
+    pub fn get(&self, tag: u64) -> &Request {
+        &self.open.get(&tag).expect("a request has only one response").request
+    }
+
     pub fn iter(&self) -> impl Iterator<Item = &Request> {
         self.open.values().map(|sent| &sent.request)
     }

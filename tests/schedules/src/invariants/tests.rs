@@ -1,15 +1,17 @@
 //! Short histories that violate an invariant.
 
+use std::time::Duration;
+
 use quorate::peer::{Answer, Reply, Request, WatchRequest};
 use quorate::types::{
-    Acl, ClientId, CreateMode, Epoch, ErrorCode, Lifetime, Origin, SessionId, Transaction, Txn, WallTime,
-    WatchEvent, WatchEventKind, WatchMode, Write, Zxid,
+    Acl, ClientId, CreateMode, Epoch, ErrorCode, Lifetime, Origin, SessionId, Time, Transaction, Txn,
+    WallTime, WatchEvent, WatchEventKind, WatchMode, Write, Zxid,
 };
 
 use super::tree::Tree;
 use super::unnumbered::UnnumberedWrites;
 use super::watches::Watches;
-use super::{Invariant, Verdict, durability};
+use super::{Invariant, Verdict, durability, leaderless};
 use crate::disk::Durable;
 use crate::setup::server_id;
 
@@ -180,5 +182,23 @@ fn response_ahead_of_the_disk_is_noticed() -> Verdict {
     let disk = Durable { log: vec![zxid(1)], ..Durable::default() };
     durability::check_response(0, &disk, zxid(1))?;
     assert_violates(durability::check_response(0, &disk, zxid(2)), Invariant::DurableFirst);
+    Ok(())
+}
+
+#[test]
+fn heartbeat_answered_without_a_leader_is_noticed() {
+    assert_violates(leaderless::check_response(0, &Request::Heartbeat), Invariant::Leaderless);
+}
+
+#[test]
+fn clients_kept_too_long_or_without_the_setting_are_noticed() -> Verdict {
+    let since = Time::from_millis(1_000);
+    let check =
+        |limit, timer: Option<u64>| leaderless::check_kept(0, since, limit, timer.map(Time::from_millis));
+    let tick = Some(Duration::from_millis(200));
+    check(tick, Some(1_200))?;
+    assert_violates(check(tick, Some(1_201)), Invariant::Leaderless);
+    assert_violates(check(tick, None), Invariant::Leaderless);
+    assert_violates(check(None, Some(1_001)), Invariant::Leaderless);
     Ok(())
 }

@@ -4,9 +4,11 @@
 //! So a schedule consists of rounds. A round fixes which links, disks and clocks work, and lets the servers run until a chosen event,
 //! such as "a server has stored its current epoch". At exactly that point it injects a fault, and the next round changes the conditions.
 
+mod failover;
 mod work;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use quorate::consensus::Role;
 
@@ -48,6 +50,19 @@ struct Round {
     load: f64,
 }
 
+/// When a round ends.
+#[derive(Clone, Copy)]
+struct Length {
+    goal: Option<Event>,
+    /// How often the goal has to occur.
+    occurrences: usize,
+    /// How often time may pass, which it does when nothing else can happen.
+    ticks: usize,
+    /// A timer that is due sooner than this fires in addition to those ticks.
+    free_wait: Duration,
+    steps: usize,
+}
+
 /// # Rounds
 impl<'a> Scheduler<'a> {
     pub fn new(world: &'a mut World) -> Self {
@@ -59,8 +74,12 @@ impl<'a> Scheduler<'a> {
         for _ in 0..ROUNDS {
             let mut round = self.draw_round();
             self.open_round(&round)?;
-            let server = self.run_round(&mut round)?;
+            let length = self.draw_length();
+            let server = self.run_round(&mut round, length)?;
             self.strike(server)?;
+            if self.random.chance(self.rates.failover) {
+                self.fail_over()?;
+            }
         }
         Ok(())
     }
@@ -135,11 +154,9 @@ impl<'a> Scheduler<'a> {
 
     /// Takes steps until the round's goal is reached, or seems out of reach. Returns the server at which it was reached.
     /// A membership change completes too rarely to be a goal, so that event can end any round.
-    fn run_round(&mut self, round: &mut Round) -> Verdict<usize> {
-        let goal = self.draw_goal();
-        let mut occurrences = self.random.pick(&[1, 1, 1, 2, 2, 3, 5]);
-        let mut ticks = self.random.pick(&[1, 5, 15, 40]);
-        for _ in 0..self.random.pick(&[30, 150, 400]) {
+    fn run_round(&mut self, round: &mut Round, length: Length) -> Verdict<usize> {
+        let Length { goal, mut occurrences, mut ticks, free_wait, steps } = length;
+        for _ in 0..steps {
             let known = self.world.events.len();
             self.interfere(0.01)?;
             self.add_noise(round.noise)?;
@@ -151,6 +168,8 @@ impl<'a> Scheduler<'a> {
                 self.submit_work()?;
             } else if let Some(actor) = actor {
                 self.step(round, actor)?;
+            } else if self.world.until_tick(&round.ticking).is_some_and(|wait| wait < free_wait) {
+                self.world.apply(Step::Tick(round.ticking.clone()))?;
             } else if ticks > 0 {
                 ticks -= 1;
                 self.world.apply(Step::Tick(round.ticking.clone()))?;
@@ -165,6 +184,16 @@ impl<'a> Scheduler<'a> {
             }
         }
         Ok(self.random.below(self.servers))
+    }
+
+    fn draw_length(&mut self) -> Length {
+        Length {
+            goal: self.draw_goal(),
+            occurrences: self.random.pick(&[1, 1, 1, 2, 2, 3, 5]),
+            ticks: self.random.pick(&[1, 5, 15, 40]),
+            free_wait: Duration::ZERO,
+            steps: self.random.pick(&[30, 150, 400]),
+        }
     }
 
     fn draw_goal(&mut self) -> Option<Event> {

@@ -17,13 +17,25 @@ impl Scheduler<'_> {
         if self.random.chance(0.4) {
             candidates.retain(|server| self.world.servers[*server].role == Some(Role::Leading));
         }
-        let Some(server) = self.random.try_pick(&candidates) else { return Ok(()) };
+        let server = self.random.try_pick(&candidates);
         if self.world.setup.subject == Subject::Consensus {
-            return self.world.apply(Step::Propose(server));
+            return server.map_or(Ok(()), |server| self.world.apply(Step::Propose(server)));
         }
         let client = self.random.below(CLIENTS);
-        if !self.world.clients.is_connected(client) || self.random.chance(0.15) {
+        // A client does not know which servers are serving.
+        let server = if self.random.chance(0.05) { Some(self.random.below(self.servers)) } else { server };
+        if let Some(server) = server
+            && (!self.world.clients.is_connected(client) || self.random.chance(0.15))
+        {
             self.world.apply(Step::Connect { client, server })?;
+        }
+        self.send_requests(client)
+    }
+
+    /// Makes a client send some requests without waiting for their responses.
+    pub(super) fn send_requests(&mut self, client: usize) -> Verdict {
+        if !self.world.clients.is_connected(client) {
+            return Ok(());
         }
         for _ in 0..self.random.pick(&[1, 2, 4, 8]) {
             let request = self.draw_request().into();

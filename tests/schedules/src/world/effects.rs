@@ -8,7 +8,7 @@ use quorate::zab::Body;
 
 use super::World;
 use crate::event::{Event, Operation};
-use crate::invariants::{Invariant, Verdict, durability, ensure};
+use crate::invariants::{Invariant, Verdict, durability, ensure, leaderless};
 use crate::message::{Kind, zab_body};
 use crate::network::Channel;
 use crate::process::Effect;
@@ -38,7 +38,7 @@ impl World {
                 self.events.push((Event::Became(role), server));
             }
             Effect::Serving(epoch) => self.begin_serving(server, epoch)?,
-            Effect::NotServing => self.servers[server].serving = None,
+            Effect::NotServing => self.end_serving(server),
             Effect::Deliver(zxid, payload) => {
                 ensure!(payload == self.history.payload(zxid), Agreement, "the payload of {zxid} differs");
                 self.record_delivery(server, zxid)?;
@@ -68,12 +68,19 @@ impl World {
 
     fn issue(&mut self, server: usize, task: StorageTask) -> Verdict {
         let disk = &mut self.disks[server];
+        let had_clients = self.servers[server].had_clients_at_sync;
         if let StorageTask::Write { batch, .. } = &task {
             for op in &batch.ops {
                 self.events.push((Event::Issued(Operation::of(op)), server));
                 match op {
                     LogOp::Append(entries) => self.history.record_entries(entries)?,
                     LogOp::Committed(zxid) => durability::check_commit_point(server, &disk.durable, *zxid)?,
+                    LogOp::TruncateAfter(_) if had_clients => {
+                        self.events.push((Event::TruncatedWithClients, server))
+                    }
+                    LogOp::ResetTo(_) if had_clients => {
+                        self.events.push((Event::SnapshotWithClients, server))
+                    }
                     _ => {}
                 }
             }
@@ -86,6 +93,7 @@ impl World {
         let state = &mut self.servers[server];
         let log = &self.disks[server].durable.log;
         state.serving.get_or_insert_with(|| self.proposals.open_stream());
+        state.epoch = epoch;
         self.events.extend(state.role.map(|role| (Event::Serving(role), server)));
         if state.role == Some(Role::Leading) {
             self.history.record_leader(server, epoch, log)?;
@@ -94,6 +102,14 @@ impl World {
         // A `Peer` may hold committed entries back for a client, so only its log shows what ZAB has delivered.
         let delivered = if self.setup.subject == Subject::Peer { log.len() } else { state.delivered };
         self.history.check_serving(server, epoch, delivered)
+    }
+
+    fn end_serving(&mut self, server: usize) {
+        let state = &mut self.servers[server];
+        if state.serving.take().is_some() {
+            state.served_until = self.clocks[server];
+            self.clients.record_outage(server, state.epoch);
+        }
     }
 
     /// Records that a `Peer` has applied everything up to `zxid`. It does not report the single entries.
@@ -168,6 +184,11 @@ impl World {
         } else if !durable.has(reply.zxid) {
             self.events.push((Event::AnsweredAheadOfDisk, server));
         }
+        let connection = self.clients.connection(reply.client);
+        if self.servers[server].serving.is_none() {
+            leaderless::check_response(server, connection.requests.get(reply.tag))?;
+        }
+        self.events.extend(connection.events_of(reply).into_iter().map(|event| (event, server)));
         self.clients.handle_reply(reply)
     }
 }

@@ -7,14 +7,14 @@ use std::fmt;
 use std::time::Duration;
 
 use quorate::consensus::{ConsensusInput, Role, StorageTask};
-use quorate::peer::{Input, Message};
+use quorate::peer::{Input, Message, Timing};
 use quorate::storage::{Storage, perform};
-use quorate::types::{LogOp, Now, Time, WallTime, WriteBatch};
+use quorate::types::{Epoch, LogOp, Now, Time, WallTime, WriteBatch};
 
 use crate::clients::{CLIENTS, Clients};
 use crate::disk::{Disk, finish};
 use crate::event::{Event, Operation, is_joint};
-use crate::invariants::{Durability, History, Proposals, Verdict, ensure};
+use crate::invariants::{Durability, History, Proposals, Verdict, ensure, leaderless};
 use crate::message::{Kind, forge_vote, request_snapshot};
 use crate::network::{Channel, MessageName, Network};
 use crate::process::Process;
@@ -49,6 +49,12 @@ pub struct Server {
     pub role: Option<Role>,
     /// While the server is serving, its stream of [`Proposals`].
     pub serving: Option<usize>,
+    /// The epoch in which it last began to serve.
+    epoch: Epoch,
+    /// When it last stopped serving, by its own clock.
+    served_until: Time,
+    /// Whether it still had clients when a leader last began to synchronise it.
+    had_clients_at_sync: bool,
     /// How many entries its state includes.
     pub delivered: usize,
 }
@@ -140,6 +146,11 @@ impl World {
         (0..self.setup.servers).filter(|server| condition(&self.servers[*server])).collect()
     }
 
+    /// Returns how long it takes until the first timer of these servers is due.
+    pub fn until_tick(&self, servers: &BTreeSet<usize>) -> Option<Duration> {
+        servers.iter().filter_map(|server| self.until_due(*server)).min()
+    }
+
     pub fn now(&self, server: usize) -> Now {
         let time = self.clocks[server];
         Now { time, wall: WallTime::from_millis(1_800_000_000_000 + time.as_micros() as i64 / 1_000) }
@@ -152,7 +163,18 @@ impl World {
         call(process, now);
         let effects = process.poll_effects(&self.setup, now)?;
         effects.into_iter().try_for_each(|effect| self.carry_out(server, effect))?;
-        self.clients.check_watches(server, self.history.last_of(self.servers[server].delivered))
+        self.check_clients(server)
+    }
+
+    /// Checks the clients that a server has at the end of a step.
+    fn check_clients(&self, server: usize) -> Verdict {
+        let Server { process, serving, served_until, delivered, .. } = &self.servers[server];
+        if serving.is_none() && self.clients.attached_to(server).next().is_some() {
+            let limit = self.setup.keeping.contains(&server).then(|| Timing::default().tick);
+            let timer = process.as_ref().and_then(Process::poll_timeout);
+            leaderless::check_kept(server, *served_until, limit, timer)?;
+        }
+        self.clients.check_watches(server, self.history.last_of(*delivered))
     }
 
     fn input(&mut self, server: usize, input: Input) -> Verdict {
@@ -163,6 +185,9 @@ impl World {
     fn deliver(&mut self, name: MessageName, edit: fn(&mut Message)) -> Verdict {
         let Some(mut message) = self.network.find(name).cloned() else { return Ok(()) };
         edit(&mut message);
+        if name.kind == Kind::Sync {
+            self.servers[name.to].had_clients_at_sync = self.clients.attached_to(name.to).next().is_some();
+        }
         self.events.push((Event::Received(name.kind), name.to));
         self.input(name.to, Input::Message { from: server_id(name.from), message })
     }
@@ -197,8 +222,7 @@ impl World {
     }
 
     fn tick(&mut self, servers: &BTreeSet<usize>) -> Verdict {
-        let wait = servers.iter().filter_map(|server| self.until_due(*server)).min();
-        self.pass_time(servers, wait.unwrap_or_default());
+        self.pass_time(servers, self.until_tick(servers).unwrap_or_default());
         for &server in servers {
             if self.until_due(server) == Some(Duration::ZERO) {
                 self.drive(server, Process::handle_timeout)?;
