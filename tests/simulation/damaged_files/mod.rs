@@ -8,7 +8,7 @@ use std::time::Duration;
 use quorate::storage::RecoveryPolicy;
 use quorate_sim::{World, WorldConfig};
 
-use trial::{Damage, Fault, Outcome, Past, Setup, Stop};
+use trial::{Damage, Fault, Outcome, Past, Settings, Setup, Stop};
 
 const DAMAGES: [Damage; 12] = [
     Damage::Removed,
@@ -28,8 +28,15 @@ const DAMAGES: [Damage; 12] = [
 /// Returns all outcomes: for a young directory, and for one that has been purged.
 fn outcomes(is_alone: bool, stop: Stop) -> BTreeSet<Outcome> {
     let policy = RecoveryPolicy::Strict;
-    let young =
-        Setup { is_alone, stop, policy, segment_len: 1 << 20, snapshot_every: 1 << 20, notes: [10, 25] };
+    let young = Setup {
+        is_alone,
+        stop,
+        policy,
+        segment_len: 1 << 20,
+        snapshot_every: 1 << 20,
+        notes: [10, 25],
+        settings: [Settings::DEFAULT; 3],
+    };
     let purged = Setup { segment_len: 8 << 10, snapshot_every: 30, notes: [130, 28], ..young };
     let config = WorldConfig { time_limit: Duration::from_secs(3_600), ..WorldConfig::without_servers() };
     let world = World::with(1, config);

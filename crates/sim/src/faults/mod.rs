@@ -13,7 +13,9 @@ mod mistakes;
 mod operators;
 mod plan;
 mod planning;
+mod settings;
 
 pub use fault::{Fault, Recipe};
 pub use final_faults::{CoreShape, FinalFaults, Outage};
 pub use plan::{FaultKind, Plan, Topology};
+pub(crate) use settings::DrawnSettings;

@@ -22,4 +22,11 @@ impl ServerSettings {
         config.set_keeps_clients_during_election(self.keeps_clients);
         config.set_answers_before_local_sync(self.answers_before_local_sync);
     }
+
+    #[cfg(feature = "tokio-no-provider")]
+    pub(crate) fn add_to(self, builder: quorate::ServerBuilder) -> quorate::ServerBuilder {
+        builder
+            .keep_clients_during_election(self.keeps_clients)
+            .answer_before_local_sync(self.answers_before_local_sync)
+    }
 }

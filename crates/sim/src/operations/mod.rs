@@ -33,6 +33,7 @@ use self::operation::Operation;
 use self::operator::Operator;
 use self::site::Site;
 use self::way::Way;
+use crate::faults::DrawnSettings;
 use crate::host::Conditions;
 use crate::{Failure, KeptEvents, Swarm, SwarmReport, World, WorldConfig};
 
@@ -50,6 +51,7 @@ struct Story {
     has_machine: bool,
     operations: Vec<Operation>,
     has_faults: bool,
+    drawn: DrawnSettings,
 }
 
 impl Swarm {
@@ -57,12 +59,13 @@ impl Swarm {
     /// the swarm's fields, only `keep` applies. Requires the feature `axum`.
     #[must_use]
     pub fn run_operations(&self, seed: u64) -> SwarmReport {
-        Story::draw(&mut SeededRng::seed_from_u64(seed ^ 0x4f70_6572_6174_6500)).run(seed, self.keep)
+        Story::draw(seed).run(seed, self.keep)
     }
 }
 
 impl Story {
-    fn draw(rng: &mut SeededRng) -> Self {
+    fn draw(seed: u64) -> Self {
+        let rng = &mut SeededRng::seed_from_u64(seed ^ 0x4f70_6572_6174_6500);
         let way = Way::draw(rng);
         let offered: Vec<_> = Operation::VARIANTS.iter().filter(|it| it.is_offered_by(way)).collect();
         let count = 1 + rng.below(3);
@@ -73,6 +76,7 @@ impl Story {
             servers: (if rng.chance(1, 6) { 5 } else { 3 }, u64::from(rng.chance(1, 4))),
             has_machine: rng.chance(1, 3),
             has_faults: rng.chance(7, 8),
+            drawn: DrawnSettings::of(seed).unwrap_or_default(),
         }
     }
 

@@ -46,6 +46,7 @@ impl<'a> Operator<'a> {
             founds_from_backup: false,
             secrets: (None, None),
             release: story.has_machine.then_some(Release::First),
+            drawn: story.drawn,
         };
         Self {
             site,

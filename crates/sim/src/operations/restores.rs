@@ -157,6 +157,9 @@ impl Operator<'_> {
                 writes,
             });
         }
+        if is_rescue && self.settings.drawn.of_server(number).answers_before_local_sync {
+            self.wait_for_disk(number).await?;
+        }
         let save = async move |process: Process| match is_rescue {
             true => Ok(backup::rescue(dir, BACKUP).await.map(drop)?),
             false => Ok(process.node.backup().await?.save(BACKUP).await.map(drop)?),
@@ -165,6 +168,17 @@ impl Operator<'_> {
         self.until(async || self.site.ask(number, save.clone()).await).await?;
         let file = self.site.host(number).and_then(|host| host.disk(".").contents(BACKUP));
         Ok(Saved { file: file.ok_or("the backup is missing")?, writes })
+    }
+
+    /// Waits until the disk of a server has everything that the server has applied by now.
+    async fn wait_for_disk(&self, number: u64) -> Outcome {
+        let status = async || self.site.ask(number, async |process| Ok(process.node.status().await?)).await;
+        let applied = self.until(&status).await?.applied;
+        self.until(async || match status().await?.logged {
+            logged if logged < applied => Err(format!("host {number} has logged only {logged} of {applied}")),
+            _ => Ok(()),
+        })
+        .await
     }
 
     /// Stops all members for good, and waits until their locks have ended. Only `writes` need to be in the next ensemble.

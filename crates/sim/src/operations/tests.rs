@@ -5,6 +5,7 @@ use strum::VariantArray as _;
 use super::Story;
 use super::operation::Operation;
 use super::way::{Listing, Parts, Way};
+use crate::faults::DrawnSettings;
 use crate::world::chosen_seeds;
 use crate::{KeptEvents, Swarm};
 
@@ -24,7 +25,14 @@ fn assert_column(list: Listing, parts: Parts) {
     let (way, mut failures) = (Way { list, parts }, Vec::new());
     for &operation in Operation::VARIANTS.iter().filter(|operation| operation.is_offered_by(way)) {
         let (servers, operations) = (servers_for(operation), vec![operation]);
-        let story = Story { way, servers, has_machine: false, operations, has_faults: false };
+        let story = Story {
+            way,
+            servers,
+            has_machine: false,
+            operations,
+            has_faults: false,
+            drawn: DrawnSettings::default(),
+        };
         // Whether the answer or the refusal arrives first depends on the seed.
         for seed in chosen_seeds(1..=if operation == Operation::RemoveOwnServer { 4 } else { 1 }) {
             let failure = story.run(seed, KeptEvents::Nothing).failure;

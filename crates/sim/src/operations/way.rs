@@ -20,6 +20,7 @@ use super::own_parts::{self, ByAddress};
 use super::release::Release;
 use crate::Host;
 use crate::deployment::serve_http;
+use crate::faults::DrawnSettings;
 use crate::host::Starting;
 
 /// The longest session timeout, and so the time that a restore waits for old locks.
@@ -82,6 +83,8 @@ pub(super) struct Settings {
     /// The bytes that the secret and the other secret repeat.
     pub(super) secrets: (Option<u8>, Option<u8>),
     pub(super) release: Option<Release>,
+    /// The optional settings and the slow disk, which differ between the hosts.
+    pub(super) drawn: DrawnSettings,
 }
 
 impl Way {
@@ -135,6 +138,9 @@ impl Settings {
         memory: MemoryStorage,
     ) -> Result<(Node, Option<Server>), BoxError> {
         let port = self.list.get(&number).ok_or("the server is not in its own list")?.port;
+        if let Some(delay) = self.drawn.sync_delay(number) {
+            host.disk(&self.dir).set_sync_delay(delay);
+        }
         let builder = match self.way.parts {
             Parts::Node => return Ok((self.start_node(number, port, host)?, None)),
             Parts::OwnTransport => self.builder(number)?.transport(Arc::new(ByAddress::start(number, port)?)),
@@ -167,6 +173,7 @@ impl Settings {
             Listing::Config => builder.config(self.config(number)?.into()),
         };
         let builder = self.release.into_iter().fold(builder, Release::add_to);
+        let builder = self.drawn.of_server(number).add_to(builder);
         let builder = builder.may_found(self.may_found).waits_for_sync(self.waits_for_sync);
         Ok(builder.end_previous_session(self.ends_previous_session).timing(timing()).limits(limits()))
     }
@@ -190,6 +197,7 @@ impl Settings {
         (config.timing, config.limits) = (timing(), limits());
         config.set_founds_when_all_are_new(self.may_found);
         config.set_waits_for_sync(self.waits_for_sync);
+        self.drawn.of_server(number).apply_to(&mut config);
         self.release.into_iter().for_each(|release| config.set_machines(release.machines()));
         simulate_machines(&mut config);
         let peers = addresses(&self.list).into_iter().map(|(id, at)| (ServerId::new(id), at)).collect();

@@ -16,6 +16,7 @@ use quorate::types::{SeededRng, ServerId};
 use super::NAME;
 use super::release::fail;
 use super::rollout::shuffled;
+use crate::faults::DrawnSettings;
 use crate::{CoveragePoint, Process, SimServer, Swarm, SwarmReport, World, WorldConfig};
 
 /// How long a starting server waits for its verdict, as the manual states.
@@ -67,6 +68,10 @@ impl Swarm {
             config.limits.last_counter = 3 << rng.below(6);
         }
         let world = World::with(seed, config);
+        let settings = DrawnSettings::of(seed).unwrap_or_default();
+        for server in world.servers().iter().map(SimServer::id) {
+            world.with_machine(server, |machine| machine.settings = settings.of_server(server.number()));
+        }
         let operator = Operator { longest_task: draw_task_times(&world, &mut rng), world: world.clone() };
         let story = async {
             if let Err(what) = operator.run(&mut rng).await {

@@ -51,7 +51,7 @@ pub fn check_machine<M: Machine>(
 pub fn check_releases(seeds: impl IntoIterator<Item = u64>, releases: &[Release]) {
     for seed in chosen_seeds(seeds) {
         for releases in releases.chunks(1).chain((releases.len() > 1).then_some(releases)) {
-            if let Some(failure) = Swarm::default().run_releases(seed, releases).failure {
+            if let Some(failure) = Swarm::default().run_releases(seed, releases, false).failure {
                 #[expect(clippy::panic, reason = "a failed world must fail the calling test")]
                 {
                     panic!("seed {seed}: {failure}");
@@ -69,7 +69,7 @@ impl Swarm {
         seed: u64,
         command: impl Fn(&mut SeededRng) -> M::Command + Send + Sync + 'static,
     ) -> SwarmReport {
-        self.run_releases(seed, &[Release::without_queries::<M>(Arc::new(command))])
+        self.run_releases(seed, &[Release::without_queries::<M>(Arc::new(command))], false)
     }
 
     /// Like [`run`](Self::run), with a machine of the simulator whose releases are rolled out, held back, rolled back or removed.
@@ -89,6 +89,6 @@ impl Swarm {
         if seed % 8 == 7 {
             releases = releases.into_iter().map(ballast::add).collect();
         }
-        self.run_releases(seed, &releases)
+        self.run_releases(seed, &releases, true)
     }
 }

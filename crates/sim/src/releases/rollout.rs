@@ -18,6 +18,7 @@ use quorate::types::{SeededRng, ServerId, Time};
 
 use super::release::{Caller, Release, ReleaseKind, fail};
 use super::{NAME, ballast};
+use crate::faults::DrawnSettings;
 use crate::{Case, CoveragePoint, FinalFaults, Latency, Plan, Process, SimServer, Swarm, SwarmReport, World};
 
 /// How many processes send commands.
@@ -38,7 +39,8 @@ struct Rollout {
 }
 
 impl Swarm {
-    pub(super) fn run_releases(&self, seed: u64, releases: &[Release]) -> SwarmReport {
+    /// Rolls out `releases`. With `draws_settings`, the servers also have the optional settings of the seed.
+    pub(super) fn run_releases(&self, seed: u64, releases: &[Release], draws_settings: bool) -> SwarmReport {
         let (mut case, mut rng) = (self.case(seed), SeededRng::seed_from_u64(seed ^ 0x436f_7069_6573));
         let draw_copies = |release: Release| Release {
             machines: if rng.chance(1, 2) { release.machines.with_second_copies() } else { release.machines },
@@ -69,6 +71,11 @@ impl Swarm {
             case.idle = Duration::ZERO;
             // Under this load, a server with a slow disk never catches up, so the operator would wait for ever.
             case.config.disk_latency = Latency::default();
+        }
+        if draws_settings && is_calm {
+            DrawnSettings::of(seed).unwrap_or_default().configure(&mut case);
+        } else if draws_settings {
+            case = case.with_drawn_settings();
         }
         let (faults_end, work_end) =
             (case.until, if is_calm { Time::from_micros(u64::MAX) } else { case.work_until });

@@ -25,6 +25,7 @@ use super::setup::WorkerPort;
 use super::{clients, demands, foundings, handlers};
 use crate::CoveragePoint;
 use crate::deployment::tally::{self, Tally};
+use crate::faults::DrawnSettings;
 
 /// The port of the servers, which also accepts workers with a secret.
 pub(super) const PORT: u16 = 7100;
@@ -81,6 +82,8 @@ impl Program {
             .session_timeout(setup.session_timeout)
             .end_previous_session(setup.ends_previous_session)
             .monitor(Arc::new(self.clone()));
+        let drawn = DrawnSettings::of(self.service.world.seed()).unwrap_or_default();
+        builder = drawn.of_server(self.index as u64).add_to(builder);
         if setup.is_web_service {
             builder = builder.machine::<Tally>(tally::NAME);
         }

@@ -8,6 +8,7 @@ mod faults;
 #[cfg(test)]
 mod remedies;
 mod servers;
+mod settings;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,6 +22,7 @@ use quorate_sim::World;
 pub use self::faults::{Damage, Fault, Image};
 use self::faults::{Directory, is_needed, last_intact};
 use self::servers::Servers;
+pub use self::settings::Settings;
 
 const VICTIM: ServerId = ServerId::new(1);
 const STALE: ServerId = ServerId::new(2);
@@ -42,6 +44,8 @@ pub struct Setup {
     pub snapshot_every: u64,
     /// How many notes are written in the first epoch, and how many after the stale server has stopped.
     pub notes: [usize; 2],
+    /// The settings of the victim, the stale server and the holder.
+    pub settings: [Settings; 3],
 }
 
 /// How the servers end before the fault.

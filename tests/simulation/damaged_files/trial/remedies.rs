@@ -13,6 +13,7 @@ const YOUNG: Setup = Setup {
     segment_len: 1 << 20,
     snapshot_every: 1 << 20,
     notes: [3, 3],
+    settings: [Settings::DEFAULT; 3],
 };
 
 fn check(setup: Setup, test: impl AsyncFn(&World, &Past, Servers)) {

@@ -81,9 +81,13 @@ impl Servers {
             Some(fault) => fault.wrap(files),
             None => Box::new(files),
         };
+        let settings = self.setup.settings[server.number() as usize - 1];
+        let storage = settings.wrap(&self.world, storage);
         let ensemble = Ensemble::majority(self.setup.members().iter().copied());
         let mut config = PeerConfig::new(CLUSTER, server, ensemble, self.seed(server));
         config.limits.snapshot_every = self.setup.snapshot_every;
+        config.set_keeps_clients_during_election(settings.keeps_clients);
+        config.set_answers_before_local_sync(settings.answers_before_local_sync);
         let (transport, clock) = (self.world.network().transport(server), self.world.clock());
         let (node, driver) = Node::start(config.into(), Arc::new(transport), storage.into(), Arc::new(clock))
             .map_err(|error| error.to_string())?;

@@ -3,11 +3,13 @@
 #[path = "../../../../simulation/damaged_files/trial/mod.rs"]
 mod trial;
 
+use std::time::Duration;
+
 use quorate::SeededRng;
 use quorate::storage::RecoveryPolicy;
 use quorate_sim::{Failure, Swarm, SwarmReport, World, WorldConfig};
 
-use self::trial::{Damage, Fault, Image, Past, Setup, Stop};
+use self::trial::{Damage, Fault, Image, Past, Settings, Setup, Stop};
 use super::story;
 
 /// How many faults are tried on the same files, each by itself.
@@ -27,6 +29,7 @@ pub fn run(swarm: &Swarm, seed: u64) -> SwarmReport {
         segment_len: 4_096 << rng.below(5),
         snapshot_every: 8 << rng.below(6),
         notes: [1 + rng.below(100) as usize, rng.below(60) as usize],
+        settings: draw_settings(seed),
     };
     let world = World::with(seed, WorldConfig { keep: swarm.keep, ..WorldConfig::without_servers() });
     let check = async {
@@ -41,6 +44,21 @@ pub fn run(swarm: &Swarm, seed: u64) -> SwarmReport {
         Ok(())
     };
     story::run(&world, (if setup.is_alone { 1 } else { 3 }, 0), check)
+}
+
+/// Draws the optional settings of each server, in half of the seeds. Half of those also have one slow disk.
+fn draw_settings(seed: u64) -> [Settings; 3] {
+    let mut rng = SeededRng::seed_from_u64(seed ^ 0x5365_7474_696e_6773);
+    if rng.chance(1, 2) {
+        return [Settings::DEFAULT; 3];
+    }
+    let all_keep_clients = rng.chance(1, 2);
+    let slow = rng.chance(1, 2).then(|| rng.below(3));
+    [0, 1, 2].map(|index| Settings {
+        keeps_clients: all_keep_clients || rng.chance(1, 2),
+        answers_before_local_sync: rng.chance(2, 3),
+        sync_time: Duration::from_millis(if slow == Some(index) { 100 + rng.below(100) } else { 0 }),
+    })
 }
 
 /// Draws a fault. Half of those of a file hit the newest segment.

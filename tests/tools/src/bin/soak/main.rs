@@ -54,9 +54,9 @@ fn main() -> ExitCode {
                     if options.seeds.is_some_and(|seeds| index >= seeds) {
                         break;
                     }
-                    let case = planned
-                        .clone()
-                        .unwrap_or_else(|| replays::add(networks::add(swarm.case(options.first + index))));
+                    let case = planned.clone().unwrap_or_else(|| {
+                        replays::add(networks::add(swarm.case(options.first + index))).with_drawn_settings()
+                    });
                     if options.stress.is_some() && case.stress != options.stress {
                         continue;
                     }
