@@ -159,6 +159,10 @@ impl CoveragePoint {
                 | Self::HalfOfDisksLost
                 | Self::CopiesDiffer
                 | Self::QuorumSplitByHistories
+                | Self::KeptAtTruncate
+                | Self::KeptAtSnapshot
+                | Self::BackupAheadOfDisk
+                | Self::StopAheadOfDisk
                 // Only worlds of machines reach these.
                 | Self::StartOnlyHashes
                 | Self::VerdictAfterMaxWait

@@ -1,14 +1,15 @@
-//! Faults that are aimed at the unanswered writes of a client without request numbers.
+//! Faults that are aimed at the writes of a client without request numbers.
 //!
 //! A server keeps its clients for at most one tick without a leader. Random faults rarely end within that time, and even more
-//! rarely meet a client that has just moved. An ambush watches the world, and injects each fault at the right moment.
+//! rarely meet a client that has just moved, or a server that is ahead of its disk. An ambush watches the world, and injects
+//! each fault at the right moment.
 
 use std::time::Duration;
 
 use quorate::types::{SeededRng, ServerId};
 
 use crate::world::Roamer;
-use crate::{Fault, World};
+use crate::{Fault, Process, World};
 
 /// Long enough that a server keeps the client even after it has waited for a silent leader.
 const SESSION_TIMEOUT: Duration = Duration::from_secs(6);
@@ -29,27 +30,64 @@ impl World {
     /// Starts a new client process, and takes the leader from its server while it has unanswered writes. After a few seconds,
     /// all faults of the ambush have ended.
     pub(super) fn ambush(&self) {
-        let (process, mut rng) = (self.process(), self.fork_rng());
-        let client = Roamer::new(&process, rng.fork(), SESSION_TIMEOUT);
-        process.spawn(Ambush { world: self.clone(), rng, client }.run());
+        let process = self.process();
+        process.spawn(Ambush::new(self, &process).take_leader());
+    }
+
+    /// Starts a new client process that writes through `server`. As soon as the server is ahead of its disk, it is backed up, stopped
+    /// cleanly or loses power.
+    pub(super) fn ambush_disk(&self, server: ServerId) {
+        let process = self.process();
+        process.spawn(Ambush::new(self, &process).overtake_disk(server));
     }
 }
 
 impl Ambush {
-    async fn run(mut self) {
+    fn new(world: &World, process: &Process) -> Self {
+        let mut rng = world.fork_rng();
+        let client = Roamer::new(process, rng.fork(), SESSION_TIMEOUT);
+        Self { world: world.clone(), rng, client }
+    }
+
+    async fn take_leader(mut self) {
         let Some((own, leader)) = self.connect().await else { return };
-        if own != leader && self.rng.chance(3, 5) {
-            self.end_leader(own, leader).await;
-        } else {
-            self.isolate(own, leader).await;
+        match self.rng.below(7) {
+            0 => self.freeze(own, leader).await,
+            1 | 2 => self.isolate(own, leader).await,
+            _ if own == leader => self.freeze(own, leader).await,
+            _ => self.end_leader(own, leader).await,
         }
         self.client.roam_for(Duration::from_millis(500)).await;
+    }
+
+    async fn overtake_disk(mut self, server: ServerId) {
+        if self.client.connect(server).await {
+            self.client.send_writes().await;
+            let is_ahead =
+                |world: &World| world.inner().checker().with_cluster(|all| all.is_ahead_of_disk(server));
+            self.wait_until(Duration::from_millis(200), is_ahead).await;
+        }
+        match self.rng.below(5) {
+            0 => self.world.apply(Fault::RestartCleanly(server)),
+            1 => {
+                self.world.apply(Fault::PowerLoss(server));
+                // The power may fail up to 100 ms later.
+                self.client.listen(Duration::from_millis(150)).await;
+                self.world.apply(Fault::Restart(server));
+            }
+            _ => self.world.apply(Fault::Backup(server)),
+        }
+        // The client has seen more than a restarted server has.
+        self.client.roam_for(Duration::from_millis(200)).await;
     }
 
     /// Connects the client, and returns its server and the leader.
     async fn connect(&mut self) -> Option<(ServerId, ServerId)> {
         for _ in 0..ATTEMPTS {
-            let own = self.servers().into_iter().min_by_key(|_| self.rng.next_u64())?;
+            // A leader that has lost its quorum abstains from the next election, which then takes too long for kept clients.
+            let spared = self.world.current_leader().filter(|_| self.rng.chance(1, 2));
+            let candidates = spared.map_or_else(|| self.servers(), |leader| self.others(leader.id()));
+            let own = candidates.into_iter().min_by_key(|_| self.rng.next_u64())?;
             let is_connected = self.client.connect(own).await;
             self.client.listen(Duration::from_millis(50)).await;
             if is_connected && let Some(leader) = self.world.current_leader() {
@@ -61,7 +99,7 @@ impl Ambush {
 
     /// Ends the leader's process while the client's writes are on their way to the leader, or in only some logs.
     async fn end_leader(&mut self, own: ServerId, leader: ServerId) {
-        let held = match self.rng.below(6) {
+        let held = match self.rng.below(8) {
             0 => vec![(leader, own)],
             1 => self.others(leader).into_iter().map(|other| (other, leader)).collect(),
             2 => self
@@ -75,7 +113,7 @@ impl Ambush {
         held.iter().for_each(|(from, to)| self.world.apply(Fault::Hold(*from, *to)));
         self.client.send_writes().await;
         self.listen_up_to(20).await;
-        if self.rng.chance(1, 2) {
+        if self.rng.chance(2, 3) {
             self.move_away(own).await;
         }
         self.world.apply(match self.rng.below(4) {
@@ -89,7 +127,7 @@ impl Ambush {
             self.world.apply(Fault::Reset(from, to));
         }
         self.wait_until_not_serving(own).await;
-        match self.rng.below(4) {
+        match self.rng.below(5) {
             0 => self.client.send_writes().await,
             1 => {
                 self.client.send_writes().await;
@@ -103,8 +141,8 @@ impl Ambush {
         self.world.apply(Fault::Restart(leader));
     }
 
-    /// Partitions the client's server until it gives up its role, and then lets it return immediately. A former leader then
-    /// needs a TRUNC, and a learner finds the same leader, which may still have the client's writes.
+    /// Partitions the client's server until it gives up its role, and then lets it return immediately. It usually finds the same
+    /// leader, which may still have the client's writes.
     async fn isolate(&mut self, own: ServerId, leader: ServerId) {
         let (others, is_heard) = (self.others(own), own != leader && self.rng.chance(3, 4));
         for other in &others {
@@ -126,7 +164,7 @@ impl Ambush {
         }
         self.wait_until_not_serving(own).await;
         if own == leader {
-            // The others need a moment to elect a different leader.
+            // The others may elect a different leader meanwhile.
             self.listen_up_to(150).await;
         }
         others.iter().for_each(|other| self.world.apply(Fault::Repair(*other, own)));
@@ -135,9 +173,31 @@ impl Ambush {
         self.client.listen(timing.tick / 2).await;
     }
 
+    /// Partitions and pauses the client's server, while the others continue without it. It notices that only when it can rejoin
+    /// them. A former leader then needs a TRUNC, and a server that has missed much needs a SNAP.
+    async fn freeze(&mut self, own: ServerId, leader: ServerId) {
+        let (others, timing) = (self.others(own), self.world.inner().config.timing.clone());
+        others.iter().for_each(|other| self.world.apply(Fault::Partition(*other, own)));
+        self.client.send_writes().await;
+        self.listen_up_to(40).await;
+        self.world.apply(Fault::Pause(own));
+        self.world.apply(Fault::Roam(timing.sync_timeout()));
+        self.client.listen(timing.sync_timeout() + timing.tick).await;
+        if own == leader {
+            let is_replaced = |world: &World| world.current_leader().is_some_and(|it| it.id() != leader);
+            self.wait_until(timing.sync_timeout() / 2, is_replaced).await;
+        }
+        if self.rng.chance(1, 3) {
+            self.move_away(own).await;
+        }
+        others.iter().for_each(|other| self.world.apply(Fault::Repair(*other, own)));
+        self.world.apply(Fault::Resume(own));
+        self.client.listen(timing.tick).await;
+    }
+
     /// Resumes the session at a different server, and sometimes writes there. The old server does not notice.
     async fn move_away(&mut self, own: ServerId) {
-        if self.client.connect_elsewhere(Some(own)).await && self.rng.chance(1, 4) {
+        if self.client.connect_elsewhere(Some(own)).await && self.rng.chance(1, 6) {
             self.client.send_writes().await;
             self.listen_up_to(20).await;
         }
@@ -145,9 +205,15 @@ impl Ambush {
 
     /// Waits until a server has noticed the loss of its leader or its quorum, or should have.
     async fn wait_until_not_serving(&mut self, server: ServerId) {
-        let end = self.world.now() + self.world.inner().config.timing.sync_timeout() * 3 / 2;
-        let server = self.world.server(server.number());
-        while self.world.now() < end && server.status().is_some_and(|status| status.serving) {
+        let limit = self.world.inner().config.timing.sync_timeout() * 3 / 2;
+        let status = |world: &World| world.server(server.number()).status();
+        self.wait_until(limit, |world| status(world).is_none_or(|status| !status.serving)).await;
+    }
+
+    /// Waits until `condition` holds, but at most for `limit`.
+    async fn wait_until(&mut self, limit: Duration, condition: impl Fn(&World) -> bool) {
+        let end = self.world.now() + limit;
+        while self.world.now() < end && !condition(&self.world) {
             self.client.listen(POLL_INTERVAL).await;
         }
     }

@@ -37,6 +37,10 @@ impl World {
                 self.ambush();
                 true
             }
+            Fault::AmbushDisk(server) => {
+                self.ambush_disk(server);
+                true
+            }
             Fault::Restart(server) => self.start(server),
             Fault::Bounce(server) => {
                 let ran = self.stop(server);

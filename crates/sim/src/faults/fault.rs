@@ -152,6 +152,9 @@ pub enum Fault {
     /// Like [`Roam`](Self::Roam), but also injects faults that take the leader from the client's server while it has unanswered writes.
     #[doc(hidden)]
     Ambush,
+    /// Like [`Roam`](Self::Roam), but writes through this server, and backs it up, stops it or cuts its power while it is ahead of its disk.
+    #[doc(hidden)]
+    AmbushDisk(ServerId),
 }
 
 /// What a client uses in [`Fault::Contend`].
@@ -218,6 +221,7 @@ impl Fault {
             | Self::Record(a)
             | Self::Replay(a)
             | Self::SlowDisk(a, _)
+            | Self::AmbushDisk(a)
             | Self::RestartCleanly(a)
             | Self::KeepClients(a)
             | Self::AnswerBeforeLocalSync(a)

@@ -1,6 +1,6 @@
 //! Draws the optional settings of servers, and the clients and faults that test them.
 //!
-//! All of it comes from separate random streams, so the rest of a world is the same with and without it.
+//! All of it comes from separate random streams, so it does not change what a seed draws for the rest of its world.
 
 use std::time::Duration;
 
@@ -13,8 +13,8 @@ use crate::{Case, Fault, Mode, Topology};
 /// How long an [ambush](Fault::Ambush) usually injects faults.
 const AMBUSH_TIME: Duration = Duration::from_millis(1_600);
 
-/// How long after a [power loss](Fault::PowerLoss) its server is restarted. The fault itself may be 100 ms late.
-const POWER_CUT_TIME: Duration = Duration::from_millis(150);
+/// The time for two ambushes before the random faults begin. Amid those, few elections end within a tick, so few clients are kept.
+const CALM_OPENING: Duration = Duration::from_millis(3_600);
 
 /// The settings that a seed gives to the servers of its world. By default, no server has any.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -38,10 +38,15 @@ impl DrawnSettings {
         }
         // A server keeps its clients only if the old and the new leader have the setting too.
         let keep_clients = Servers::draw(&mut rng, 5);
-        let answer_before_local_sync = Servers::draw(&mut rng, 3);
+        let mut answer_before_local_sync = Servers::draw(&mut rng, 3);
         let slow_disk = rng
             .chance(2, 5)
             .then(|| (1 + rng.below(3), Duration::from_millis(100 + (rng.below(400) >> rng.below(4)))));
+        if let Some((slow, _)) = slow_disk
+            && rng.chance(1, 2)
+        {
+            answer_before_local_sync.0 |= 1 << slow;
+        }
         Some(Self { keep_clients, answer_before_local_sync, slow_disk })
     }
 
@@ -94,14 +99,18 @@ impl Case {
             return self;
         };
         let rng = &mut SeededRng::seed_from_u64(self.seed ^ 0x526f_616d_6572_7300);
+        // Further faults would excuse what servers do after the mistake of an operator.
+        let adds_faults = !self.plan.has_mistakes();
+        if adds_faults && self.config.voters > 1 && rng.chance(3, 4) {
+            postpone_faults(&mut self, CALM_OPENING);
+        }
         settings.configure(&mut self);
         // The plan has fixed the numbers of the first client processes, so these start later.
         let start = Time::from_millis(100);
         for _ in 0..=rng.below(2) {
             self.plan.faults.push((start, Fault::Roam(self.until.since(start))));
         }
-        // Further faults would excuse what servers do after the mistake of an operator.
-        if !self.plan.has_mistakes() {
+        if adds_faults {
             add_ambushes(rng, &mut self);
             for server in servers(&Topology::of(&self.config, self.clients)) {
                 if let Some(delay) = settings.sync_delay(server.number()) {
@@ -114,15 +123,34 @@ impl Case {
     }
 }
 
-/// Adds one ambush after the other, in three of four cases.
+/// Makes a case longer by `delay`, and postpones all faults except those that set the world up.
+fn postpone_faults(case: &mut Case, delay: Duration) {
+    for (at, fault) in &mut case.plan.faults {
+        if *at > Time::ZERO {
+            *at += delay;
+        } else if let Fault::Contend(.., duration) = fault {
+            *duration += delay;
+        }
+    }
+    case.until += delay;
+    case.work_until += delay;
+}
+
+/// Adds one ambush after the other.
 fn add_ambushes(rng: &mut SeededRng, case: &mut Case) {
-    if case.config.voters == 1 || rng.chance(1, 4) {
+    if case.config.voters == 1 {
         return;
     }
-    let mut at = Time::from_millis(200 + rng.below(500));
+    if rng.chance(1, 3) {
+        // With such a short log, a server that misses one second needs a SNAP.
+        let limits = &mut case.config.limits;
+        limits.log_window = limits.log_window.min(4);
+        limits.snapshot_every = limits.snapshot_every.min(4);
+    }
+    let mut at = Time::from_millis(200 + rng.below(200));
     while at + AMBUSH_TIME < case.until {
         case.plan.faults.push((at, Fault::Ambush));
-        at += AMBUSH_TIME + Duration::from_millis(rng.below(500));
+        at += AMBUSH_TIME + Duration::from_millis(rng.below(300));
     }
 }
 
@@ -130,22 +158,12 @@ fn add_ambushes(rng: &mut SeededRng, case: &mut Case) {
 fn add_slow_disk(rng: &mut SeededRng, case: &mut Case, server: ServerId, delay: Duration) {
     let Case { config, plan, until, .. } = case;
     config.limits.snapshot_every = config.limits.snapshot_every.min(16 << rng.below(4));
-    let mut at = Time::from_millis(rng.below(1_000)).min(*until);
+    let mut at = Time::from_millis(200 + rng.below(1_000)).min(*until);
     plan.faults.push((at, Fault::SlowDisk(server, delay)));
     plan.faults.push((*until, Fault::SlowDisk(server, Duration::ZERO)));
-    loop {
-        at += Duration::from_millis(rng.below(1_000));
-        if at + POWER_CUT_TIME >= *until {
-            return;
-        }
-        match rng.below(6) {
-            0 => {
-                plan.faults.push((at, Fault::PowerLoss(server)));
-                plan.faults.push((at + POWER_CUT_TIME, Fault::Restart(server)));
-            }
-            1 => plan.faults.push((at, Fault::RestartCleanly(server))),
-            _ => plan.faults.push((at, Fault::Backup(server))),
-        }
+    while at + AMBUSH_TIME / 2 < *until {
+        plan.faults.push((at, Fault::AmbushDisk(server)));
+        at += Duration::from_millis(200 + rng.below(1_000));
     }
 }
 
@@ -165,12 +183,11 @@ mod tests {
     }
 
     #[test]
-    fn case_with_settings_keeps_its_other_faults_and_parses_back() {
+    fn only_seeds_with_settings_change_their_case_and_it_parses_back() {
         for seed in 0..50 {
             let plain = Swarm::default().case(seed);
             let case = plain.clone().with_drawn_settings();
             assert_eq!(case == plain, DrawnSettings::of(seed).is_none(), "seed {seed}");
-            assert!(plain.plan.faults.iter().all(|fault| case.plan.faults.contains(fault)), "seed {seed}");
             assert_eq!(case.to_string().parse::<Case>(), Ok(case));
         }
     }

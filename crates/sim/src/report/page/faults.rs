@@ -211,6 +211,9 @@ pub(crate) fn describe_fault(fault: &Fault) -> String {
         Fault::RestartCleanly(a) => format!("S{a} is stopped cleanly and restarted"),
         Fault::Roam(_) => "a client without request numbers begins to work".to_owned(),
         Fault::Ambush => "the next faults are aimed at a new client without request numbers".to_owned(),
+        Fault::AmbushDisk(a) => {
+            format!("a new client writes through S{a}, and the next fault is aimed at its answer")
+        }
         Fault::Release(..)
         | Fault::Repair(..)
         | Fault::Restart(..)
