@@ -6,10 +6,11 @@
 
 use std::time::Duration;
 
+use quorate::peer::Role;
 use quorate::types::{SeededRng, ServerId};
 
 use crate::world::Roamer;
-use crate::{Fault, Process, World};
+use crate::{Actor, Fault, Process, World};
 
 /// Long enough that a server keeps the client even after it has waited for a silent leader.
 const SESSION_TIMEOUT: Duration = Duration::from_secs(6);
@@ -51,9 +52,14 @@ impl Ambush {
 
     async fn take_leader(mut self) {
         let Some((own, leader)) = self.connect().await else { return };
+        if own != leader && self.rng.chance(1, 3) {
+            self.rejoin_same_leader(own).await;
+            // The server has closed the connection, unless all writes were answered in time.
+            self.client.connect(own).await;
+        }
         match self.rng.below(7) {
-            0 => self.freeze(own, leader).await,
-            1 | 2 => self.isolate(own, leader).await,
+            0 | 1 => self.freeze(own, leader).await,
+            2 => self.isolate(own, leader).await,
             _ if own == leader => self.freeze(own, leader).await,
             _ => self.end_leader(own, leader).await,
         }
@@ -141,25 +147,35 @@ impl Ambush {
         self.world.apply(Fault::Restart(leader));
     }
 
-    /// Partitions the client's server until it gives up its role, and then lets it return immediately. It usually finds the same
-    /// leader, which may still have the client's writes.
-    async fn isolate(&mut self, own: ServerId, leader: ServerId) {
-        let (others, is_heard) = (self.others(own), own != leader && self.rng.chance(3, 4));
-        for other in &others {
-            self.world.apply(if is_heard {
-                Fault::PartitionOneway(*other, own)
-            } else {
-                Fault::Partition(*other, own)
+    /// Makes a learner give up on its leader and rejoin it, while that leader cannot commit. The learner is then synchronised
+    /// although the client's writes have no answer, and are not lost either.
+    async fn rejoin_same_leader(&mut self, own: ServerId) {
+        let others = self.others(own);
+        others.iter().for_each(|other| self.world.apply(Fault::DiskHang(*other)));
+        self.client.send_writes().await;
+        self.listen_up_to(20).await;
+        if self.world.server(own.number()).status().is_some_and(|status| status.role != Role::Leading) {
+            // Leases do not depend on a learner's clock, so this is no `ClockJump`, which would suspend the checks of locks.
+            let timeout = self.world.inner().config.timing.sync_timeout();
+            self.world.note(Actor::World, "fault", &[own.number()], || {
+                format!("the clock of the learner S{own} jumps by {timeout:?}")
             });
+            self.world.with_clock(own, |clock| clock.jump(timeout));
         }
-        let timing = self.world.inner().config.timing.clone();
+        self.listen_up_to(100).await;
+        others.iter().for_each(|other| self.world.apply(Fault::RepairDisk(*other)));
+        self.client.listen(Duration::from_millis(50)).await;
+    }
+
+    /// Partitions the client's server until it gives up its role, and then lets it return immediately.
+    async fn isolate(&mut self, own: ServerId, leader: ServerId) {
+        let others = self.others(own);
+        let cut =
+            if own != leader && self.rng.chance(1, 2) { Fault::PartitionOneway } else { Fault::Partition };
+        others.iter().for_each(|other| self.world.apply(cut(*other, own)));
         self.client.send_writes().await;
-        self.client.listen(timing.sync_timeout().saturating_sub(timing.tick * 3 / 2)).await;
-        // While the leader cannot commit, a write that it has accepted has no answer yet when the learner is synchronised.
-        let stalled = if is_heard && self.rng.chance(3, 4) { others.as_slice() } else { &[] };
-        stalled.iter().for_each(|server| self.world.apply(Fault::DiskHang(*server)));
-        self.client.send_writes().await;
-        if !is_heard && self.rng.chance(1, 3) {
+        self.listen_up_to(20).await;
+        if self.rng.chance(1, 3) {
             self.move_away(own).await;
         }
         self.wait_until_not_serving(own).await;
@@ -168,9 +184,7 @@ impl Ambush {
             self.listen_up_to(150).await;
         }
         others.iter().for_each(|other| self.world.apply(Fault::Repair(*other, own)));
-        self.client.listen(timing.tick / 2).await;
-        stalled.iter().for_each(|server| self.world.apply(Fault::RepairDisk(*server)));
-        self.client.listen(timing.tick / 2).await;
+        self.client.listen(self.world.inner().config.timing.tick).await;
     }
 
     /// Partitions and pauses the client's server, while the others continue without it. It notices that only when it can rejoin
