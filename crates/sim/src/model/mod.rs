@@ -25,6 +25,16 @@
 //! assert!(report.complete && report.violation.is_none());
 //! ```
 
+// Layer 5. It tests quorate itself, and uses no world.
+//
+// | part | contents |
+// |---|---|
+// | `search`, `seen`, `intern` | the search, and the states that it has visited |
+// | `election`, `voter` | the model of the election, and one server in it |
+// | `zab`, `zab_bounds`, `replica`, `links`, `voter_lists`, `reduce` | the model of ZAB, one server in it, and the steps that the search skips |
+// | `peer`, `process` | the model of whole peers, and one server in it |
+// | `ghost` | the committed history that all servers must agree with |
+
 // | file | contents |
 // |---|---|
 // | `search`, `seen`, `intern` | the search; visited states; interning of server states |

@@ -337,7 +337,7 @@ impl Processes {
                 }
             }
             // Reports of health may be lost. The order of their arrival would multiply the states.
-            Output::Send { message, .. } if crate::report::wording::is_about_health(&message) => {}
+            Output::Send { message, .. } if crate::env::wording::is_about_health(&message) => {}
             Output::Send { to, lane, message } => {
                 let number = self.intern(message);
                 step.sends.push((to.number(), lane, number));

@@ -1,11 +1,36 @@
-//! Runs many worlds, looks for one that fails, and shrinks it.
+//! Layer 3: runs many worlds, looks for one that fails, and shrinks and shows it.
+//!
+//! The first three parts are for the tests of users. The others test quorate itself.
+//!
+//! | part | contents |
+//! |---|---|
+//! | `runner` | [`check`](crate::check), which runs a user's test for each seed and explains its failure |
+//! | `releases` | `check_machine` and `check_releases`, and the simulator's own machines for the same worlds |
+//! | `page` | one run as an HTML page |
+//! | `swarm` | whole worlds that are drawn from a seed |
+//! | `draws` | what a seed adds to such a world: ailments, contenders, operators and settings |
+//! | `stress` | heavy load or one fault in a healthy ensemble, with limits on its effects |
+//! | `sweep` | a fault at each point of one run |
+//! | `case`, `shrink` | a drawn world as text, and the search for a smaller one that fails too |
+//!
+//! `lib.rs` declares `releases`, and says why.
 
+mod case;
+mod draws;
+mod page;
+mod runner;
 mod shrink;
+mod stress;
 mod swarm;
 mod sweep;
 
-pub(crate) use swarm::draw_config;
-
+pub use case::{Case, Mode, ParseCaseError};
+pub(crate) use draws::DrawnSettings;
+pub use page::Page;
+pub(crate) use runner::chosen_seeds;
+pub use runner::{check, check_determinism, check_with};
 pub use shrink::{Shrink, Shrunk};
+pub use stress::Stress;
+pub(crate) use swarm::draw_config;
 pub use swarm::{Swarm, SwarmReport};
 pub use sweep::{Sweep, SweepPoint, SweepReport, learner_scenario, quorum_scenario};

@@ -8,7 +8,7 @@ use strum::VariantArray as _;
 
 use quorate::types::ServerId;
 
-use crate::machine::disk;
+use crate::env::disk;
 use crate::{Failure, Fault, FrameFault, World, WorldConfig};
 
 /// The faults that are tried at every disk operation.

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use quorate::peer::{Limits, Timing};
 
-use crate::text::{LimitsText, TimingText, duration};
+use crate::env::text::{LimitsText, TimingText, duration};
 use crate::{KeptEvents, Latency, LinkFaults, StorageConfig};
 
 /// The configuration of a [`World`](crate::World).

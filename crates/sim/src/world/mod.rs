@@ -1,37 +1,38 @@
-//! A simulated ensemble with its clients, and the handles that a test uses.
+//! Layer 2: one simulated world, with the handles that a user's test calls. Begin with [`World`].
+//!
+//! | part | contents |
+//! |---|---|
+//! | `world`, `config`, `counters` | the world, its settings and its statistics |
+//! | `server`, `process`, `worker` | the handles of servers and of client processes |
+//! | `host` | processes that run a service's own tokio code, with its server inside |
+//! | `chaos` | faults that are aimed at a user's processes and calls, and their shrinking |
+//! | `faults` | applies single faults, and plans of random ones |
+//! | `servers` | the machines of the world's own servers, and their starts and stops |
+//! | `connections` | the connections from clients to those servers |
+//! | `clients` | random clients, and contenders for locks |
+//! | `demands` | checks that act on the world: progress after healing, and writes that disks must keep |
+//! | `tests` | tests of quorate in worlds that are steered into rare situations |
 
+pub(crate) mod chaos;
+pub(crate) mod clients;
 mod config;
-mod contender;
+mod connections;
 mod counters;
-#[cfg(test)]
-mod directed_tests;
-mod investigation;
-mod lifecycle;
+mod demands;
+pub(crate) mod faults;
+#[cfg(feature = "tokio-no-provider")]
+pub(crate) mod host;
 mod process;
-mod roamer;
-mod runner;
 mod server;
+pub(crate) mod servers;
 #[cfg(test)]
-mod slow_links_tests;
-#[cfg(test)]
-mod upgrades_tests;
-#[cfg(test)]
-mod voters_tests;
+mod tests;
 mod worker;
-mod workload;
 #[expect(clippy::module_inception, reason = "the module is named after its main type")]
 mod world;
 
 pub use config::WorldConfig;
-pub(crate) use contender::LONGEST_SESSION;
 pub use counters::WorldCounters;
-pub(crate) use lifecycle::STORAGE_TIMEOUT;
 pub use process::Process;
-pub(crate) use roamer::Roamer;
-pub(crate) use runner::chosen_seeds;
-pub use runner::{check, check_determinism, check_with};
 pub use server::SimServer;
-pub use workload::Workload;
-#[cfg(feature = "tokio-no-provider")]
-pub(crate) use world::WeakWorld;
 pub use world::World;

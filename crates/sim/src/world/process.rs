@@ -9,7 +9,7 @@ use quorate::hooks::observe_clients;
 use quorate::types::{ServerId, SessionId, Zxid};
 
 use crate::checks::closed_by;
-use crate::report::timeline::EntryKind;
+use crate::env::report::timeline::EntryKind;
 use crate::{Actor, Fault, JoinHandle, World};
 
 /// A client process of a [`World`]. All its tasks are killed and paused together.

@@ -6,7 +6,7 @@ use quorate::node::Node;
 use quorate::peer::{Ensemble, Status};
 use quorate::types::{ServerId, VersionRange};
 
-use crate::report::timeline::EntryKind;
+use crate::env::report::timeline::EntryKind;
 use crate::{Actor, Fault, World};
 
 /// A handle to a server of a [`World`], to inspect it and to inject faults.

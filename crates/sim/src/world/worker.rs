@@ -14,7 +14,7 @@ use quorate::recipes::across_sessions;
 
 #[cfg(feature = "tokio-no-provider")]
 use crate::Host;
-use crate::report::timeline::EntryKind;
+use crate::env::report::timeline::EntryKind;
 use crate::{Actor, Failure, Process, World};
 
 const OK_AFTER_EXPIRY: &str = "returns `Ok` after the expiry, so it never runs again; in production and with `explore`, it would restart";
@@ -46,7 +46,8 @@ impl World {
 
     fn boxed_worker(&self, name: &str, work: Arc<Work>) -> Host {
         self.demand_servers("`worker`", "use `host` and `Client::connect`");
-        let (servers, work) = (crate::host::connection_string(self), supervised(self, name.to_owned(), work));
+        let (servers, work) =
+            (crate::world::host::connection_string(self), supervised(self, name.to_owned(), work));
         self.host(name, move |_| {
             let (servers, work) = (servers.clone(), Arc::clone(&work));
             let connect = move || Client::builder(&servers).into_future();

@@ -14,19 +14,20 @@ use quorate::machine::Machines;
 use quorate::peer::{Ensemble, Role};
 use quorate::types::{Identity, SeededRng, ServerId, Time};
 
-use crate::chaos::Chaos;
 use crate::checks::{
     Checker, Coverage, Ensembles, Holders, Leases, Ledger, Oracle, QueueItems, Reach, Registers, SessionCheck,
 };
+use crate::env::disk::FaultCounters;
 #[cfg(feature = "tokio-no-provider")]
-use crate::host::{Hosts, beside_runtime};
+use crate::env::executor::TokioTimers;
+use crate::env::report::timeline::Timeline;
+use crate::world::chaos::Chaos;
+use crate::world::clients::ActiveClients;
+use crate::world::connections::ClientLinks;
 #[cfg(feature = "tokio-no-provider")]
-use crate::machine::TokioTimers;
-use crate::machine::disk::FaultCounters;
-use crate::machine::{ClientLinks, Machine};
-use crate::report::timeline::Timeline;
+use crate::world::host::{Hosts, beside_runtime};
+use crate::world::servers::Machine;
 use crate::world::worker::Worker;
-use crate::world::workload::ActiveClients;
 use crate::{
     Actor, Executor, Failure, JoinHandle, KeptEvents, Network, Process, SimClock, SimServer, SimSleep, Step,
     Trace, WorldConfig, WorldCounters,
@@ -94,7 +95,7 @@ pub(crate) struct WorldState {
     pub(crate) newer_program: Option<Machines>,
     pub(super) workers: Vec<Arc<Worker>>,
     /// Under `check`: whether each statement of [`World::sometimes`] has held.
-    pub(super) statements: Option<BTreeMap<String, bool>>,
+    pub(crate) statements: Option<BTreeMap<String, bool>>,
     faults: BTreeMap<&'static str, u64>,
 }
 
@@ -472,7 +473,7 @@ impl World {
     }
 
     /// Returns whether tokio may have made random choices that the seed does not decide.
-    pub(super) fn may_not_replay(&self) -> bool {
+    pub(crate) fn may_not_replay(&self) -> bool {
         #[cfg(feature = "tokio-no-provider")]
         return !cfg!(tokio_unstable) && !self.inner.hosts.is_empty();
         #[cfg(not(feature = "tokio-no-provider"))]

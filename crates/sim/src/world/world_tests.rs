@@ -1,6 +1,5 @@
 use super::*;
-use crate::Latency;
-use crate::{Fault, Rate};
+use crate::{Fault, Latency, Rate};
 use quorate::client::SessionState;
 use quorate::peer::Timing;
 use quorate::types::ErrorCode;

@@ -4,8 +4,8 @@ use quorate::peer::Message;
 use quorate::types::{Epoch, LogEntry, ServerId, Zxid};
 use quorate::zab::{Body, LinkId, SyncMode};
 
-use super::super::history::History;
 use super::{Cluster, Invariant, ServerEvent, ServerEventKind};
+use crate::checks::cluster::History;
 
 /// A learner acknowledges only entries that the leader sent to it on the same link. These entries must be durable on
 /// the learner: with the same bytes, in the same order, and with no other entries in between. (TLA+ specification of

@@ -2,8 +2,8 @@ use std::collections::BTreeMap;
 
 use quorate::types::{Epoch, LogOp, ServerId, WriteBatch, Zxid};
 
-use super::super::history::History;
 use super::{Cluster, Invariant, ServerEvent, ServerEventKind};
+use crate::checks::cluster::History;
 
 /// When a server writes its current epoch, the initial history of that epoch is already durable on its disk. If one batch
 /// writes both, the history comes first. (ZOOKEEPER-4643; SCN-05.)

@@ -28,7 +28,7 @@ mod vote_honesty;
 use quorate::types::ServerId;
 
 use super::cluster::ServerEventKind;
-use super::{Cluster, ServerEvent};
+use crate::checks::{Cluster, ServerEvent};
 
 /// A property that must always hold. It is checked incrementally: after each event, only the affected state is checked.
 pub(crate) trait Invariant: Send {

@@ -2,7 +2,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use quorate::types::{ServerId, Zxid};
 
-use crate::report::advice_for_machines;
+use crate::env::advice_for_machines;
 
 use super::{Cluster, Invariant, ServerEvent, ServerEventKind};
 

@@ -4,7 +4,7 @@ use quorate::peer::{Answer, Reply};
 use quorate::types::{ErrorCode, SessionId, Write, WriteResult, Zxid};
 
 use super::{CheckResult, SERVER_REFUSALS};
-use crate::checks::reference::{ReferenceHistory, just_before};
+use crate::checks::oracle::reference::{ReferenceHistory, just_before};
 
 /// Checks that an acknowledged write is committed at its zxid, for this session, and with the result that the client
 /// received.

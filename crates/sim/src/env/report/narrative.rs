@@ -1,0 +1,151 @@
+//! The text of a failed run: its faults and sessions, the calls around them, and what each process awaits.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use quorate::types::Time;
+
+use super::timeline::{Entry, EntryKind, TimelineState};
+use crate::Actor;
+use crate::env::wording::calls::shape_of;
+
+/// How many entries of each process are shown on either side of a fault, and at the end.
+const AROUND: usize = 4;
+const LAST: usize = 8;
+
+/// The same for the routine of a bystander: a process that is not the victim of the fault, or not the last to act.
+const OF_BYSTANDER: usize = 2;
+
+/// Entries are routine if this many of them differ only in their numbers.
+const ROUTINE: usize = 8;
+
+/// How many of the latest faults, and of the latest entries about sessions, are shown.
+const MILESTONES: usize = 16;
+
+/// A call that takes this long is shown with its end.
+const LONG: Duration = Duration::from_millis(20);
+
+pub(crate) fn narrate(timeline: &TimelineState) -> String {
+    let mut entries = timeline.entries();
+    let routine = routine(&entries);
+    entries.retain(|entry| !is_bookkeeping(entry, &routine));
+    let (shown, mut lines, mut omitted) = (choose(&entries, &routine), Vec::new(), 0);
+    let width =
+        entries.iter().map(|entry| timeline.name(entry.actor).chars().count()).max().unwrap_or(0).min(40);
+    if let Some(host) = timeline.started_thread {
+        lines.push(format!("{} has started a thread", timeline.name(host)));
+    }
+    for entry in &entries {
+        if !shown.contains(&entry.number) {
+            omitted += 1;
+            continue;
+        }
+        lines.extend((omitted > 0).then(|| format!("{:>10}  ({omitted} more)", "…")));
+        omitted = 0;
+        lines.push(format!(
+            "{:>10}  {:width$}  {}",
+            seconds(entry.began),
+            timeline.name(entry.actor),
+            describe(entry)
+        ));
+    }
+    // A panic has kept this from being reset.
+    lines.extend(timeline.running.map(|process| format!("{} has panicked", timeline.name(process))));
+    lines.extend(awaited(timeline));
+    lines.iter().map(|line| without_controls(line) + "\n").collect()
+}
+
+/// Returns the numbers of the calls and notices that are repeated throughout the run.
+fn routine(entries: &[Entry]) -> BTreeSet<u64> {
+    let mut by_shape = BTreeMap::<String, Vec<u64>>::new();
+    for entry in entries {
+        if matches!(entry.kind, EntryKind::Call | EntryKind::FailedCall | EntryKind::Notice) {
+            by_shape.entry(shape_of(&entry.text)).or_default().push(entry.number);
+        }
+    }
+    by_shape.into_values().filter(|alike| alike.len() >= ROUTINE).flatten().collect()
+}
+
+/// Returns whether an entry would only displace the user's calls: a routine notice, or a step in the line of a recipe's contenders.
+fn is_bookkeeping(entry: &Entry, routine: &BTreeSet<u64>) -> bool {
+    let is_about_line = entry.text.contains(" /zookeeper/turns");
+    match entry.kind {
+        EntryKind::Call | EntryKind::FailedCall => is_about_line,
+        EntryKind::Notice => is_about_line || routine.contains(&entry.number),
+        _ => false,
+    }
+}
+
+/// Returns the numbers of the entries to show.
+fn choose(entries: &[Entry], routine: &BTreeSet<u64>) -> BTreeSet<u64> {
+    let latest = |is: fn(&&Entry) -> bool| entries.iter().rev().filter(is).take(MILESTONES);
+    let faults = latest(|entry| matches!(entry.kind, EntryKind::Fault | EntryKind::TracedFault));
+    let sessions = latest(|entry| entry.kind == EntryKind::Session);
+    let mut shown: BTreeSet<_> = faults.clone().chain(sessions).map(|entry| entry.number).collect();
+    let mut by_process = BTreeMap::<Actor, Vec<&Entry>>::new();
+    for entry in entries.iter().filter(|entry| !shown.contains(&entry.number)) {
+        by_process.entry(entry.actor).or_default().push(entry);
+    }
+    for (process, own) in &by_process {
+        let mut show = |near: Vec<&&Entry>, with_routine: usize| {
+            for (distance, entry) in near.into_iter().enumerate() {
+                if distance < with_routine || !routine.contains(&entry.number) {
+                    shown.insert(entry.number);
+                }
+            }
+        };
+        for fault in faults.clone().take(3) {
+            let is_victim = fault.actor == *process;
+            for moment in [Some(fault.began), fault.ended].into_iter().flatten() {
+                let (before, after) = own.split_at(own.partition_point(|entry| entry.began <= moment));
+                show(before.iter().rev().take(AROUND).collect(), if is_victim { AROUND } else { 0 });
+                show(after.iter().take(AROUND).collect(), if is_victim { AROUND } else { OF_BYSTANDER });
+            }
+        }
+        let is_last = entries.last().is_some_and(|entry| entry.actor == *process);
+        show(own.iter().rev().take(LAST).collect(), if is_last { LAST } else { OF_BYSTANDER });
+    }
+    shown
+}
+
+fn describe(Entry { kind, began, ended, text, .. }: &Entry) -> String {
+    match (kind, ended) {
+        (EntryKind::Fault | EntryKind::TracedFault, Some(ended)) if ended > began => {
+            format!("FAULT: {text} (until {})", seconds(*ended))
+        }
+        (EntryKind::Fault | EntryKind::TracedFault, _) => format!("FAULT: {text}"),
+        (_, None) => format!("{text} -> no answer yet"),
+        (_, Some(ended)) if ended.since(*began) >= LONG => format!("{text} (at {})", seconds(*ended)),
+        _ => text.clone(),
+    }
+}
+
+/// Returns a line for each process that awaits something of the quorum.
+fn awaited(timeline: &TimelineState) -> impl Iterator<Item = String> {
+    let mut waits = BTreeMap::<Actor, Vec<String>>::new();
+    for client in timeline.clients.values() {
+        let own = waits.entry(client.process).or_default();
+        own.extend((!client.is_connected).then(|| "a connection".to_owned()));
+        own.extend(client.watches.iter().map(|(path, _)| format!("a change of {path}")));
+    }
+    for call in timeline.open.values().filter(|entry| entry.kind == EntryKind::Call) {
+        waits.entry(call.actor).or_default().push(format!("the answer to `{}`", call.text));
+    }
+    waits.into_iter().filter(|(_, own)| !own.is_empty()).map(|(process, mut own)| {
+        if own.len() > LAST {
+            own.splice(LAST.., [format!("{} more", own.len() - LAST)]);
+        }
+        format!("{} awaits {}", timeline.name(process), own.join(", "))
+    })
+}
+
+fn seconds(time: Time) -> String {
+    format!("{:.4}s", time.since(Time::ZERO).as_secs_f64())
+}
+
+/// Keeps names and log lines from breaking a line, or from steering the terminal.
+fn without_controls(line: &str) -> String {
+    line.chars()
+        .map(|it| if it.is_control() { it.escape_debug().to_string() } else { it.to_string() })
+        .collect()
+}

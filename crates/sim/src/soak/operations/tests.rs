@@ -1,0 +1,101 @@
+//! The matrix: each way to start, with each operation that it offers.
+
+use strum::VariantArray as _;
+
+use super::Story;
+use super::operation::Operation;
+use super::way::{Listing, Parts, Way};
+use crate::search::{DrawnSettings, chosen_seeds};
+use crate::{KeptEvents, Swarm};
+
+/// Returns the numbers of voters and observers with which an operation is the first change of the members.
+fn servers_for(operation: Operation) -> (u64, u64) {
+    match operation {
+        Operation::FromOneToThree => (1, 0),
+        Operation::PromoteObserver | Operation::Recover => (3, 1),
+        Operation::Remove | Operation::RemoveOwnServer | Operation::RemoveAndAddAgain => (4, 0),
+        Operation::ShrinkByRollout => (5, 0),
+        _ => (3, 0),
+    }
+}
+
+#[track_caller]
+fn assert_column(list: Listing, parts: Parts) {
+    let (way, mut failures) = (Way { list, parts }, Vec::new());
+    for &operation in Operation::VARIANTS.iter().filter(|operation| operation.is_offered_by(way)) {
+        let (servers, operations) = (servers_for(operation), vec![operation]);
+        let story = Story {
+            way,
+            servers,
+            has_machine: false,
+            operations,
+            has_faults: false,
+            drawn: DrawnSettings::default(),
+        };
+        // Whether the answer or the refusal arrives first depends on the seed.
+        for seed in chosen_seeds(1..=if operation == Operation::RemoveOwnServer { 4 } else { 1 }) {
+            let failure = story.run(seed, KeptEvents::Nothing).failure;
+            failures.extend(failure.map(|failure| format!("{operation:?}, seed {seed}: {failure}")));
+        }
+    }
+    assert!(failures.is_empty(), "{}", failures.join("\n"));
+}
+
+#[test]
+fn replicas_with_seeds_survive_every_operation() {
+    assert_column(Listing::Seeds, Parts::Usual);
+}
+
+#[test]
+fn replicas_in_an_http_port_survive_every_operation() {
+    assert_column(Listing::Seeds, Parts::Http);
+}
+
+#[test]
+fn replicas_with_an_own_storage_survive_every_operation() {
+    assert_column(Listing::Seeds, Parts::OwnStorage);
+}
+
+#[test]
+fn members_survive_every_operation() {
+    assert_column(Listing::Members, Parts::Usual);
+}
+
+#[test]
+fn members_in_an_http_port_survive_every_operation() {
+    assert_column(Listing::Members, Parts::Http);
+}
+
+#[test]
+fn members_with_an_own_storage_survive_every_operation() {
+    assert_column(Listing::Members, Parts::OwnStorage);
+}
+
+#[test]
+fn members_with_a_transport_of_small_messages_survive_every_operation() {
+    assert_column(Listing::Members, Parts::OwnTransport);
+}
+
+#[test]
+fn servers_with_a_config_survive_every_operation() {
+    assert_column(Listing::Config, Parts::Usual);
+}
+
+#[test]
+fn nodes_with_addresses_survive_every_operation() {
+    assert_column(Listing::Config, Parts::Node);
+}
+
+#[test]
+fn nodes_without_addresses_survive_every_operation() {
+    assert_column(Listing::Members, Parts::Node);
+}
+
+#[test]
+fn random_operations_under_faults_pass() {
+    for seed in chosen_seeds(1..=2) {
+        let report = Swarm::default().run_operations(seed);
+        assert_eq!(report.failure, None, "seed {seed}");
+        assert!(report.counters.committed > 0, "seed {seed} has committed nothing");
+    }
+}

@@ -1,0 +1,441 @@
+//! Hosts: processes that run ordinary tokio code, and start servers and clients as they do in production.
+//!
+//! | part | contents |
+//! |---|---|
+//! | `machine`, `runtime`, `clients_runtime` | a process's operating system, and its tokio runtimes |
+//! | `sigterm`, `exit` | how a process ends |
+//! | `network`, `pipe`, `conditions` | names, ports and connections between hosts |
+//! | `net`, `quorum` | connections for a service's own protocols, and to the world's own servers |
+//! | `watcher`, `checks`, `misuse` | the checks of the servers inside hosts |
+
+mod checks;
+mod clients_runtime;
+mod conditions;
+mod exit;
+mod machine;
+mod misuse;
+pub mod net;
+mod network;
+mod pipe;
+mod quorum;
+mod runtime;
+mod sigterm;
+mod watcher;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::future::Future;
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+
+use futures::FutureExt as _;
+use futures::future::BoxFuture;
+use parking_lot::Mutex;
+
+use quorate::hooks::{Observed, StreamNetwork};
+use quorate::peer::{Role, Status};
+use quorate::types::{ClusterId, Time};
+
+use self::checks::AllChecks;
+use self::clients_runtime::ClientsRuntime;
+use self::machine::{Disks, Machine};
+use self::network::HostNetwork;
+use self::runtime::{HostRuntime, is_unsupported};
+use self::sigterm::Sigterm;
+use self::watcher::{HostWatcher, Watcher};
+use crate::disk::SimDisk;
+use crate::env::report::timeline::EntryKind;
+use crate::{Actor, Failure, SimClock, World, WorldCounters};
+
+pub(crate) use self::checks::EnsembleChecks;
+#[cfg(feature = "axum-no-provider")]
+pub(crate) use self::checks::Starting;
+pub(crate) use self::conditions::{Addresses, Conditions};
+pub(crate) use self::quorum::connection_string;
+pub(crate) use self::runtime::beside_runtime;
+
+/// What the hosts of a world share.
+#[derive(Default)]
+pub(crate) struct Hosts {
+    network: HostNetwork,
+    watcher: Watcher,
+    checks: AllChecks,
+    all: Mutex<BTreeMap<Actor, Host>>,
+    /// Whether a chaos has ended before any server on a host has served.
+    must_serve: AtomicBool,
+}
+
+impl Hosts {
+    pub(crate) fn is_empty(&self) -> bool {
+        !self.network.has_hosts()
+    }
+
+    pub(crate) fn find(&self, actor: Actor) -> Option<Host> {
+        self.all.lock().get(&actor).cloned()
+    }
+
+    /// Returns the status of each running server, with its host.
+    pub(crate) fn servers(&self) -> Vec<(Actor, Status)> {
+        self.checks.all().iter().flat_map(EnsembleChecks::servers).collect()
+    }
+
+    /// Drops the hosts, which would keep their world in memory.
+    pub(crate) fn end(&self) {
+        let all = std::mem::take(&mut *self.all.lock());
+        drop(all);
+    }
+
+    /// Sets the conditions. Call it before the first host starts.
+    pub(crate) fn set_conditions(&self, conditions: Conditions) {
+        self.network.set_conditions(conditions);
+    }
+
+    /// Returns the addresses that the name service has for `name`.
+    pub(crate) fn addresses_of(&self, name: &str, now: Time) -> BTreeSet<IpAddr> {
+        self.network.addresses_of(name, now)
+    }
+
+    /// Returns the checks of the ensemble with this id, if one of its servers has started.
+    pub(crate) fn checks_of(&self, cluster: ClusterId) -> Option<EnsembleChecks> {
+        self.checks.all().into_iter().find(|checks| checks.cluster == cluster)
+    }
+
+    /// Lets the servers of this domain be several ensembles. Each is still checked by itself.
+    pub(crate) fn allow_second_ensemble(&self, domain: &str) {
+        self.watcher.allow_second_ensemble(domain);
+    }
+
+    /// Runs the final checks of all ensembles.
+    pub(crate) fn finish(&self, world: &World) {
+        for checks in self.checks.all() {
+            checks.checker.finish(world.now());
+            checks.report_to(world);
+        }
+        world.check_service();
+    }
+
+    /// Adds what the checks of all ensembles have counted.
+    pub(crate) fn add_to(&self, counters: &mut WorldCounters) {
+        self.checks.all().iter().for_each(|checks| checks.add_to(counters));
+    }
+}
+
+type Main = dyn Fn(IpAddr) -> BoxFuture<'static, Result<(), String>> + Send + Sync;
+
+/// A wrapper around the network in which a process looks up names and opens connections.
+type Gateway = dyn Fn(Arc<dyn StreamNetwork>) -> Arc<dyn StreamNetwork> + Send + Sync;
+
+/// A machine of a [`World`] with one process, from [`World::host`]. A clone is another handle to the same host.
+///
+/// Its faults have the same names as those of a [`SimServer`](crate::SimServer).
+#[derive(Clone)]
+pub struct Host {
+    world: World,
+    name: Arc<str>,
+    /// The number of its [`Process`](crate::Process).
+    number: u64,
+    main: Arc<Main>,
+    gateway: Arc<Gateway>,
+    clock: SimClock,
+    disks: Arc<Disks>,
+    sigterm: Arc<Sigterm>,
+    pub(crate) clients_runtime: Arc<ClientsRuntime>,
+    /// The address of the process while it runs.
+    ip: Arc<Mutex<Option<IpAddr>>>,
+}
+
+impl World {
+    /// Creates a host, and starts `main` on it in a tokio runtime of its own. Requires the feature `tokio`.
+    ///
+    /// There, [`Server::builder`](quorate::Server::builder) and [`Client::connect`](quorate::Client::connect) use a simulated
+    /// clock, disk and network. `tokio::spawn`, `tokio::time`, `tokio::sync` and `select!` work as usual. `tokio::net`,
+    /// `tokio::fs` and threads do not; [`net`](crate::net) has connections.
+    ///
+    /// `main` is called at each start, with the IP address of that start. While the process runs, `name` resolves to this
+    /// address. The part of a name after its first dot resolves to all hosts that share it, and those must form one ensemble.
+    /// The world's own servers accept clients at `quorum:2181`, and each by itself at `s1.quorum:2181` and so on.
+    ///
+    /// If `main` returns `Ok`, the process exits. An error, or a panic in any task, fails the world. After the
+    /// [chaos](Self::chaos) has sent SIGTERM, an error only ends the process. The servers of each ensemble are checked like the world's own.
+    ///
+    /// ```
+    /// use quorate::Server;
+    /// use quorate_sim::{World, WorldConfig, check_with};
+    ///
+    /// check_with(0..2, &WorldConfig::without_servers(), async |world: World| {
+    ///     let host = world.host("app-0.app", |_| async {
+    ///         let builder = Server::builder("data").address("app-0.app:7100").seeds(["app:7100"]);
+    ///         let server = builder.voters(1).secret([7; 32]).start().await?;
+    ///         server.client()?.put("/started", "").await?;
+    ///         Ok::<(), Box<dyn std::error::Error + Send + Sync>>(())
+    ///     });
+    ///     host.exited().await;
+    /// });
+    /// ```
+    pub fn host<F, E>(&self, name: &str, main: impl Fn(IpAddr) -> F + Send + Sync + 'static) -> Host
+    where
+        F: Future<Output = Result<(), E>> + Send + 'static,
+        E: fmt::Display,
+    {
+        self.host_behind(name, Arc::new(|network| network), main)
+    }
+
+    /// Like [`host`](Self::host), for a host whose lookups and outgoing connections pass through `gateway`.
+    pub(crate) fn host_behind<F, E>(
+        &self,
+        name: &str,
+        gateway: Arc<Gateway>,
+        main: impl Fn(IpAddr) -> F + Send + Sync + 'static,
+    ) -> Host
+    where
+        F: Future<Output = Result<(), E>> + Send + 'static,
+        E: fmt::Display,
+    {
+        let main = Arc::new(move |ip| main(ip).map(|ended| ended.map_err(|error| error.to_string())).boxed());
+        let (world, number, clock) = (self.clone(), self.process().number(), self.clock());
+        let host = Host {
+            world,
+            name: name.into(),
+            number,
+            main,
+            gateway,
+            clock,
+            disks: Arc::default(),
+            sigterm: Arc::default(),
+            clients_runtime: Arc::new(ClientsRuntime::new(self.inner().executor().clone())),
+            ip: Arc::default(),
+        };
+        self.add_host(host)
+    }
+
+    /// Waits until a server on a host is an established leader, and returns that host. Of several, it returns the one with the newest
+    /// epoch. Requires the feature `tokio`.
+    pub async fn leading_host(&self) -> Host {
+        let hosts = &self.inner().hosts;
+        loop {
+            let leaders = hosts
+                .servers()
+                .into_iter()
+                .filter(|(_, status)| status.role == Role::Leading && status.serving);
+            if let Some(host) =
+                leaders.max_by_key(|(_, status)| status.epoch).and_then(|(host, _)| hosts.find(host))
+            {
+                return host;
+            }
+            self.sleep(hosts.network.conditions().tick).await;
+        }
+    }
+
+    fn add_host(&self, host: Host) -> Host {
+        let inner = self.inner();
+        inner.hosts.all.lock().insert(host.actor(), host.clone());
+        inner.chaos.lock().at_work.insert(host.actor());
+        inner.timeline.lock().names.insert(host.actor(), Arc::clone(&host.name));
+        inner.timeline.without_entries(|| host.restart());
+        host
+    }
+}
+
+impl Host {
+    /// Returns the name of the host.
+    #[must_use]
+    pub fn name(&self) -> &str {
+        &self.name
+    }
+
+    /// Returns whether the process runs, or is paused.
+    #[must_use]
+    pub fn is_running(&self) -> bool {
+        self.ip.lock().is_some()
+    }
+
+    /// Waits until the process has exited or was killed.
+    pub async fn exited(&self) {
+        while self.is_running() {
+            self.world.sleep(self.world.inner().hosts.network.conditions().tick).await;
+        }
+    }
+
+    /// Starts the process, with a new IP address. If it runs, kills it first.
+    pub fn restart(&self) {
+        self.crash();
+        self.world.inner().chaos.lock().stopping.remove(&self.actor());
+        let (world, hosts) = (&self.world, &self.world.inner().hosts);
+        let interface = Arc::new(hosts.network.attach(world, self.number, &self.name));
+        let ip = interface.ip();
+        *self.ip.lock() = Some(ip);
+        self.note("start");
+        let pump = interface.pump();
+        let machine = Machine {
+            number: self.number,
+            network: (self.gateway)(Arc::clone(&interface) as _),
+            interface,
+            clock: self.clock.clone(),
+            disks: Arc::clone(&self.disks),
+            files: world.inner().config.files,
+            rng: Mutex::new(world.fork_rng()),
+            sigterm: Arc::clone(&self.sigterm),
+            watcher: HostWatcher::new(world, self.actor(), &self.name),
+        };
+        let (host, main, tick) = (self.clone(), Arc::clone(&self.main), hosts.network.conditions().tick);
+        let runtime = HostRuntime::new(world, self.actor(), Arc::new(machine), pump)
+            .and_then(|runtime| runtime.with_clients(world, &self.clients_runtime));
+        world.inner().executor().spawn(self.actor(), "host", async move {
+            let ended = match runtime {
+                Ok(runtime) => {
+                    let observer = Some(host.world.main_observer(host.actor()));
+                    runtime.run(async move { Observed::new(main(ip), observer).await }, tick).await
+                }
+                Err(failure) => Err(failure),
+            };
+            let is_stopping = host.world.inner().chaos.lock().stopping.contains(&host.actor());
+            match ended {
+                Ok(Ok(())) => host.end("exit"),
+                Ok(Err(error)) if is_stopping => {
+                    let text = || format!("shuts down with an error: {error}");
+                    host.world.inner().timeline.add(host.actor(), EntryKind::Notice, text);
+                    host.end("exit");
+                }
+                Ok(Err(error)) => host.fail(Failure::HostFailed {
+                    at: host.world.now(),
+                    host: host.name.to_string(),
+                    error,
+                }),
+                // A correct shutdown may flush a real file, or wait for a second signal.
+                Err(failure) if is_stopping && is_unsupported(&failure) => host.end("crash"),
+                Err(failure) => host.fail(failure),
+            }
+        });
+    }
+
+    /// Kills the process, like `SIGKILL`. Its connections are closed, and the disk keeps all that was written.
+    pub fn crash(&self) {
+        self.end("crash");
+        self.world.inner().executor().kill(self.actor());
+    }
+
+    /// Cuts the power. The disk may lose what was not synced, and the others get no sign that their connections have ended.
+    pub fn power_loss(&self) {
+        self.ip.lock().inspect(|ip| self.world.inner().hosts.network.silence(*ip));
+        self.crash();
+        let (mut rng, loss) = (self.world.fork_rng(), self.world.inner().config.files.loss);
+        self.disks.each(|disk| disk.power_loss(&mut rng, loss));
+        self.note("power loss");
+    }
+
+    /// Kills the process, and empties the disk.
+    pub fn wipe_disk(&self) {
+        self.crash();
+        self.disks.each(SimDisk::wipe);
+        self.world.inner().hosts.watcher.forget(&self.name);
+        self.world.inner().hosts.checks.forget(&self.name, self.actor());
+        self.note("wipe");
+    }
+
+    /// Pauses the process, like `SIGSTOP`. Time continues.
+    pub fn pause(&self) {
+        self.note("pause");
+        self.world.inner().executor().pause(self.actor());
+    }
+
+    /// Resumes the process.
+    pub fn resume(&self) {
+        self.note("resume");
+        self.world.inner().executor().resume(self.actor());
+    }
+
+    /// Cuts the host off from all others, until [`rejoin`](Self::rejoin). Neither end gets an error.
+    pub fn isolate(&self) {
+        self.note("isolate");
+        self.world.inner().hosts.network.cut(self.number, None);
+    }
+
+    /// Like [`isolate`](Self::isolate), from one other host only.
+    pub fn partition(&self, other: &Self) {
+        self.note("partition");
+        self.world.inner().hosts.network.cut(self.number, Some(other.number));
+    }
+
+    /// Restores all links of this host.
+    pub fn rejoin(&self) {
+        self.note("rejoin");
+        self.world.inner().hosts.network.heal(self.number);
+    }
+
+    /// Returns the disk of a directory, to fill it or to plan faults.
+    #[must_use]
+    pub fn disk(&self, dir: impl AsRef<std::path::Path>) -> SimDisk {
+        self.disks.get(dir.as_ref())
+    }
+
+    /// Returns the clock of the host's servers and clients, to make it jump or drift. It does not affect `tokio::time`.
+    #[must_use]
+    pub fn clock(&self) -> &SimClock {
+        &self.clock
+    }
+
+    /// Returns the monitor that checks a bare `Node` on this host, and wraps its storage. The builder does that by itself.
+    #[cfg(feature = "axum-no-provider")]
+    pub(crate) fn observe(&self, server: Starting<'_>) -> Option<Arc<dyn quorate::node::Monitor>> {
+        let disk = server.dir.map(|dir| self.disk(dir));
+        HostWatcher::new(&self.world, self.actor(), &self.name).observe(server, disk)
+    }
+
+    /// Returns the address of the process while it runs.
+    pub(crate) fn ip(&self) -> Option<IpAddr> {
+        *self.ip.lock()
+    }
+
+    /// Returns whether no partition separates this host from `other`.
+    pub(crate) fn reaches(&self, other: &Self) -> bool {
+        self.world.inner().hosts.network.are_connected(self.number, other.number)
+    }
+
+    /// Returns whether the process has a future of `shutdown_signal`.
+    pub(crate) fn handles_sigterm(&self) -> bool {
+        self.sigterm.has_listener()
+    }
+
+    pub(crate) fn send_sigterm(&self) {
+        self.note("SIGTERM");
+        self.sigterm.send();
+    }
+
+    /// Returns the running hosts with which this host has had a connection.
+    pub(crate) fn contacts(&self) -> Vec<Actor> {
+        let hosts = &self.world.inner().hosts;
+        let contacts = hosts.network.contacts_of(self.number).into_iter().map(Actor::Client);
+        contacts.filter(|other| hosts.find(*other).is_some_and(|other| other.is_running())).collect()
+    }
+
+    /// Takes the name and the files from the process, so that its destructors change nothing.
+    fn end(&self, how: &'static str) {
+        if let Some(ip) = self.ip.lock().take() {
+            self.world.inner().hosts.network.detach(ip, self.world.now());
+            self.world.inner().hosts.checks.end_runs_on(self.actor(), self.world.now());
+            self.disks.each(SimDisk::kill);
+            self.note(how);
+        }
+    }
+
+    fn fail(&self, failure: Failure) {
+        self.world.inner().checker().fail(failure);
+    }
+
+    fn note(&self, kind: &'static str) {
+        self.world.note(self.actor(), kind, &[], || self.name.to_string());
+        let entry = if matches!(kind, "start" | "exit") { EntryKind::Notice } else { EntryKind::Fault };
+        self.world.inner().timeline.add(self.actor(), entry, || kind.to_owned());
+    }
+
+    const fn actor(&self) -> Actor {
+        Actor::Client(self.number)
+    }
+}
+
+impl fmt::Debug for Host {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Host").field("name", &self.name).field("ip", &*self.ip.lock()).finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,331 @@
+//! The network between hosts: names, addresses, ports and partitions.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::sync::Arc;
+use std::task::Waker;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use futures::StreamExt as _;
+use futures::channel::mpsc;
+use parking_lot::Mutex;
+
+use quorate::hooks::{AddressParts, Incoming, Stream, StreamNetwork};
+use quorate::types::{SeededRng, Time};
+
+use super::conditions::{Addresses, Conditions};
+use super::runtime::Signal;
+use super::{pipe, quorum};
+use crate::world::world::WeakWorld;
+use crate::{Executor, Latency, World};
+
+/// The address of the first process, in the range that is reserved for tests.
+const FIRST_IP: Ipv4Addr = Ipv4Addr::new(198, 18, 0, 1);
+
+/// How long an address stays free before another process may get it.
+const REUSE_AFTER: Duration = Duration::from_millis(100);
+
+type Accepted = io::Result<(Box<dyn Stream>, String)>;
+
+#[derive(Clone, Default)]
+pub(super) struct HostNetwork(Arc<Mutex<State>>);
+
+#[derive(Default)]
+struct State {
+    conditions: Conditions,
+    /// Every process that was started.
+    processes: Vec<Attached>,
+    /// For each address: the index of the last process that had it.
+    owners: BTreeMap<IpAddr, usize>,
+    /// The hosts that are cut off, each with the host that it cannot reach, or `None` for all.
+    cuts: BTreeSet<(u64, Option<u64>)>,
+    /// The pairs of hosts that have had a connection, in both orders.
+    contacts: BTreeSet<(u64, u64)>,
+    /// The readers whose data is held up by a cut.
+    held_up: Vec<Waker>,
+}
+
+struct Attached {
+    host: u64,
+    name: String,
+    ip: IpAddr,
+    started: Time,
+    ended: Option<Time>,
+    /// Whether its machine has lost power.
+    is_silent: bool,
+    ports: BTreeMap<u16, mpsc::UnboundedSender<Accepted>>,
+    pump: Arc<Signal>,
+}
+
+/// The access of one process to the network.
+pub(super) struct Interface {
+    network: HostNetwork,
+    world: WeakWorld,
+    process: usize,
+    ip: IpAddr,
+    pump: Arc<Signal>,
+    executor: Executor,
+    latency: Latency,
+    rng: Mutex<SeededRng>,
+}
+
+/// The way from one process to another.
+pub(super) struct Route {
+    network: HostNetwork,
+    /// `None` stands for one of the world's own servers.
+    ends: [Option<usize>; 2],
+    pub(super) executor: Executor,
+    pub(super) latency: Latency,
+}
+
+impl HostNetwork {
+    pub(super) fn has_hosts(&self) -> bool {
+        !self.0.lock().processes.is_empty()
+    }
+
+    pub(super) fn conditions(&self) -> Conditions {
+        self.0.lock().conditions
+    }
+
+    pub(super) fn set_conditions(&self, conditions: Conditions) {
+        self.0.lock().conditions = conditions;
+    }
+
+    /// Gives a new process its address.
+    pub(super) fn attach(&self, world: &World, host: u64, name: &str) -> Interface {
+        let (mut state, pump, mut rng) = (self.0.lock(), Arc::<Signal>::default(), world.fork_rng());
+        let (process, started) = (state.processes.len(), world.now());
+        let ip = state.address_for(host, started, &mut rng);
+        state.owners.insert(ip, process);
+        state.processes.push(Attached {
+            host,
+            name: name.to_owned(),
+            ip,
+            started,
+            ended: None,
+            is_silent: false,
+            ports: BTreeMap::new(),
+            pump: Arc::clone(&pump),
+        });
+        let (executor, latency) = (world.inner().executor().clone(), world.inner().config.links.latency);
+        Interface {
+            network: self.clone(),
+            world: world.weak(),
+            process,
+            ip,
+            pump,
+            executor,
+            latency,
+            rng: Mutex::new(rng),
+        }
+    }
+
+    pub(super) fn detach(&self, ip: IpAddr, now: Time) {
+        let ports = self.0.lock().owner(ip).map(|process| {
+            process.ended = Some(now);
+            std::mem::take(&mut process.ports)
+        });
+        drop(ports);
+    }
+
+    pub(super) fn silence(&self, ip: IpAddr) {
+        if let Some(process) = self.0.lock().owner(ip) {
+            process.is_silent = true;
+        }
+    }
+
+    /// Returns the other hosts with which `host` has had a connection.
+    pub(super) fn contacts_of(&self, host: u64) -> Vec<u64> {
+        self.0.lock().contacts.range((host, 0)..=(host, u64::MAX)).map(|(_, other)| *other).collect()
+    }
+
+    /// Returns the addresses that the name service has for `name`.
+    pub(super) fn addresses_of(&self, name: &str, now: Time) -> BTreeSet<IpAddr> {
+        self.0.lock().addresses_of(name, now)
+    }
+
+    pub(super) fn are_connected(&self, one: u64, other: u64) -> bool {
+        self.0.lock().are_connected(one, other)
+    }
+
+    pub(super) fn cut(&self, host: u64, from: Option<u64>) {
+        self.0.lock().cuts.insert((host, from));
+    }
+
+    pub(super) fn heal(&self, host: u64) {
+        let mut state = self.0.lock();
+        state.cuts.retain(|(one, other)| *one != host && *other != Some(host));
+        let held_up = std::mem::take(&mut state.held_up);
+        drop(state);
+        held_up.into_iter().for_each(Waker::wake);
+    }
+}
+
+impl State {
+    fn owner(&mut self, ip: IpAddr) -> Option<&mut Attached> {
+        self.processes.get_mut(*self.owners.get(&ip)?)
+    }
+
+    /// Returns whether no partition separates two hosts.
+    fn are_connected(&self, one: u64, other: u64) -> bool {
+        let cuts = [(one, None), (other, None), (one, Some(other)), (other, Some(one))];
+        one == other || !cuts.iter().any(|cut| self.cuts.contains(cut))
+    }
+
+    fn record_contact(&mut self, processes: [usize; 2]) {
+        if let [Some(one), Some(other)] = processes.map(|process| self.processes.get(process))
+            && one.host != other.host
+        {
+            self.contacts.extend([(one.host, other.host), (other.host, one.host)]);
+        }
+    }
+
+    /// Chooses the address for a process that starts on `host`.
+    fn address_for(&self, host: u64, now: Time, rng: &mut SeededRng) -> IpAddr {
+        let mut owners = self.owners.values().filter_map(|owner| self.processes.get(*owner));
+        let used = match self.conditions.addresses {
+            Addresses::New => None,
+            Addresses::Kept => owners.find(|process| process.host == host),
+            Addresses::Reused => {
+                let is_free =
+                    |process: &&Attached| process.ended.is_some_and(|ended| ended + REUSE_AFTER <= now);
+                owners.filter(is_free).min_by_key(|_| rng.next_u64())
+            }
+        };
+        // Multiplying by an odd number shuffles the addresses, and repeats none.
+        let step = if self.conditions.addresses == Addresses::New { 1 } else { 40_503 };
+        let new = Ipv4Addr::from_bits(
+            FIRST_IP.to_bits() + u32::from((self.owners.len() as u16).wrapping_mul(step)),
+        );
+        used.map_or(new.into(), |process| process.ip)
+    }
+
+    /// Returns whether `name` has ever led to a host.
+    fn has_name(&self, name: &str) -> bool {
+        self.processes.iter().any(|process| process.name == name || domain(&process.name) == name)
+    }
+
+    /// Returns the addresses that the name service has for `name`.
+    fn addresses_of(&self, name: &str, now: Time) -> BTreeSet<IpAddr> {
+        let lag = self.conditions.name_lag;
+        let is_listed = |process: &&Attached| {
+            (process.name == name || domain(&process.name) == name)
+                && process.started + lag <= now
+                && process.ended.is_none_or(|ended| now < ended + lag)
+        };
+        self.processes.iter().filter(is_listed).map(|process| process.ip).collect()
+    }
+
+    /// Returns the process that answers an attempt to connect to `ip`, if only with a refusal.
+    fn answering_at(&self, ip: IpAddr) -> Option<usize> {
+        let owner = *self.owners.get(&ip)?;
+        let has_vanished = self.conditions.machines_vanish && self.processes.get(owner)?.ended.is_some();
+        (!has_vanished).then_some(owner)
+    }
+}
+
+impl Route {
+    /// Returns whether data gets through. If not, wakes `waker` when that may have changed.
+    pub(super) fn is_open(&self, waker: &Waker) -> bool {
+        let mut state = self.network.0.lock();
+        let host = |end: Option<usize>| {
+            let Some(end) = end else { return Some(u64::MAX) };
+            state.processes.get(end).filter(|process| !process.is_silent).map(|process| process.host)
+        };
+        let [Some(one), Some(other)] = self.ends.map(host) else { return false };
+        let is_open = state.are_connected(one, other);
+        if !is_open {
+            state.held_up.push(waker.clone());
+        }
+        is_open
+    }
+}
+
+impl Interface {
+    pub(super) const fn ip(&self) -> IpAddr {
+        self.ip
+    }
+
+    /// Returns the signal that is set when something has arrived for the process.
+    pub(super) fn pump(&self) -> Arc<Signal> {
+        Arc::clone(&self.pump)
+    }
+
+    pub(super) fn listen(&self, port: u16) -> io::Result<Incoming> {
+        let mut state = self.network.0.lock();
+        let process = state.processes.get_mut(self.process).ok_or(io::ErrorKind::AddrNotAvailable)?;
+        if process.ports.get(&port).is_some_and(|listener| !listener.is_closed()) {
+            return Err(io::ErrorKind::AddrInUse.into());
+        }
+        let (sender, receiver) = mpsc::unbounded();
+        process.ports.insert(port, sender);
+        Ok(receiver.boxed())
+    }
+
+    fn round_trip(&self) -> Duration {
+        self.latency.draw(&mut self.rng.lock()) * 2
+    }
+}
+
+#[async_trait]
+impl StreamNetwork for Interface {
+    async fn resolve(&self, address: &str) -> io::Result<Vec<String>> {
+        let AddressParts { host, port, .. } = AddressParts::of(address);
+        let port = port.ok_or(io::ErrorKind::InvalidInput)?;
+        if address.parse::<SocketAddr>().is_ok() {
+            return Ok(vec![address.to_owned()]);
+        } else if host == "localhost" {
+            return Ok(vec![format!("127.0.0.1:{port}")]);
+        }
+        self.executor.sleep(self.network.conditions().name_latency).await;
+        let mut found = self.network.0.lock().addresses_of(host, self.executor.now());
+        if let Some(world) = self.world.upgrade().filter(|_| !self.network.0.lock().has_name(host)) {
+            found.extend(quorum::addresses_of(&world, host));
+        }
+        let found: Vec<_> = found.iter().map(|ip| format!("{ip}:{port}")).collect();
+        if found.is_empty() {
+            Err(io::Error::other(format!("no running host has the name {host}")))
+        } else {
+            Ok(found)
+        }
+    }
+
+    async fn connect(&self, resolved: &str) -> io::Result<Box<dyn Stream>> {
+        let address: SocketAddr = resolved.parse().map_err(|_| io::ErrorKind::InvalidInput)?;
+        let ip = if address.ip().is_loopback() { self.ip } else { address.ip() };
+        self.executor.sleep(self.round_trip()).await;
+        let other = self.network.0.lock().answering_at(ip);
+        if other.is_none() && self.world.upgrade().is_none_or(|world| quorum::server_at(&world, ip).is_none())
+        {
+            return std::future::pending().await;
+        }
+        let (network, executor) = (self.network.clone(), self.executor.clone());
+        let route = Route { network, ends: [Some(self.process), other], executor, latency: self.latency };
+        std::future::poll_fn(|context| {
+            if route.is_open(context.waker()) { ().into() } else { std::task::Poll::Pending }
+        })
+        .await;
+        let Some(other) = other else {
+            let (near, far) = pipe::pair(route, [self.pump(), Arc::default()], &mut self.rng.lock());
+            quorum::serve(&self.world.upgrade().ok_or(io::ErrorKind::ConnectionRefused)?, address, far)?;
+            return Ok(Box::new(near));
+        };
+        let listener = self.network.0.lock().processes.get(other).and_then(|process| {
+            Some((process.ports.get(&address.port())?.clone(), Arc::clone(&process.pump)))
+        });
+        let (listener, pump) = listener.ok_or(io::ErrorKind::ConnectionRefused)?;
+        let (near, far) = pipe::pair(route, [self.pump(), Arc::clone(&pump)], &mut self.rng.lock());
+        let accepted = (Box::new(far) as _, SocketAddr::new(self.ip, 0).to_string());
+        listener.unbounded_send(Ok(accepted)).map_err(|_| io::ErrorKind::ConnectionRefused)?;
+        pump.set();
+        self.network.0.lock().record_contact([self.process, other]);
+        Ok(Box::new(near))
+    }
+}
+
+/// Returns the part of a name after its first dot, or the whole name if it has none.
+pub(super) fn domain(name: &str) -> &str {
+    name.split_once('.').map_or(name, |(_, domain)| domain)
+}
