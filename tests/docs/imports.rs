@@ -36,6 +36,18 @@ fn no_two_public_types_have_the_same_name() {
     assert!(files.is_empty(), "{files:#?}");
 }
 
+/// Returns each file of the crate in `folder`, with each file whose items it uses. Follows re-exports, and ignores tests.
+pub(crate) fn imported_files(folder: &str) -> Vec<(String, String)> {
+    let parsed = Crate::read(folder);
+    let mut pairs = Vec::new();
+    for (path, module) in &parsed.modules {
+        for target in parsed.imports_of(path) {
+            pairs.push((module.file.clone(), parsed.modules[&target].file.clone()));
+        }
+    }
+    pairs
+}
+
 /// The segments of a path such as `super::core::Core`.
 type Segments = Vec<String>;
 

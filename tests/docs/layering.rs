@@ -3,7 +3,8 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use crate::repository::root;
+use crate::imports::imported_files;
+use crate::repository::{read, root};
 
 /// Every top-level module and its layer. A module may only use modules of lower layers.
 const MODULES: &[(&str, u8)] = &[
@@ -32,6 +33,11 @@ const MODULES: &[(&str, u8)] = &[
     ("server", 10),
     ("service", 11),
 ];
+
+const SIMULATOR: &str = "crates/sim/src";
+
+/// The folders of the simulator, from the lowest layer to the highest.
+const SIMULATOR_LAYERS: [&str; 6] = ["env", "checks", "world", "search", "soak", "model"];
 
 /// The highest layer of the core. Core modules must be pure functions of their inputs.
 const LAST_PURE_LAYER: u8 = 5;
@@ -144,6 +150,35 @@ fn modules_import_only_from_lower_layers() {
                 }
             }
         }
+    }
+}
+
+#[test]
+fn simulator_imports_only_from_lower_layers() {
+    let layer = |file: &str| {
+        let layer =
+            SIMULATOR_LAYERS.iter().position(|name| file.starts_with(&format!("{SIMULATOR}/{name}/")));
+        layer.unwrap_or_else(|| panic!("{file} is in none of the layers {SIMULATOR_LAYERS:?}"))
+    };
+    let mut imports = imported_files(SIMULATOR);
+    assert!(!imports.is_empty(), "the imports were not found");
+    imports
+        .retain(|(file, imported)| *file != format!("{SIMULATOR}/lib.rs") && layer(file) < layer(imported));
+    assert!(imports.is_empty(), "these files import from a higher layer: {imports:#?}");
+}
+
+#[test]
+fn architecture_gives_the_layer_of_every_folder_of_the_simulator() {
+    let page = read("ARCHITECTURE.md");
+    for entry in fs::read_dir(root().join(SIMULATOR)).unwrap() {
+        let name = entry.unwrap().file_name().to_string_lossy().into_owned();
+        if ["lib.rs", "deprecated.rs"].contains(&name.as_str()) {
+            continue;
+        }
+        let layer = SIMULATOR_LAYERS.iter().position(|layer| *layer == name);
+        let layer = layer.unwrap_or_else(|| panic!("{name} is none of the layers {SIMULATOR_LAYERS:?}"));
+        let row = format!("| {layer} | [`{name}`]");
+        assert!(page.contains(&row), "ARCHITECTURE.md has no row {row}");
     }
 }
 
