@@ -68,15 +68,11 @@ impl Crate {
             let syntax = syn::parse_file(&read(&file)).unwrap();
             let mut module = Module { file, ..Module::default() };
             module.visit_file(&syntax);
-            let parent =
-                ["/lib.rs", "/mod.rs", ".rs"].iter().find_map(|end| module.file.strip_suffix(end)).unwrap();
             for child in &module.children {
-                let files = match module.mounts.get(child) {
-                    Some(file) => vec![format!("{parent}/{file}")],
-                    None => vec![format!("{parent}/{child}.rs"), format!("{parent}/{child}/mod.rs")],
-                };
-                let file = files.into_iter().find(|file| root().join(file).exists()).unwrap();
-                unread.push((append(&path, child), file));
+                let child = append(&path, child);
+                let stem = format!("{folder}/{}", child.join("/"));
+                let files = [format!("{stem}.rs"), format!("{stem}/mod.rs")];
+                unread.push((child, files.into_iter().find(|file| root().join(file).exists()).unwrap()));
             }
             this.modules.insert(path, module);
         }
@@ -157,8 +153,6 @@ struct Module {
     file: String,
     /// The submodules that have their own files.
     children: Vec<String>,
-    /// The files of those submodules that have a `#[path]` attribute.
-    mounts: BTreeMap<String, String>,
     /// The paths in `use` declarations.
     uses: Vec<Segments>,
     /// The qualified paths in types and expressions.
@@ -184,12 +178,7 @@ impl Visit<'_> for Module {
             Item::Mod(module) if module.attrs.iter().any(is_for_tests) => return,
             // It only has other names for the items of all modules.
             Item::Mod(module) if module.ident == "deprecated" => return,
-            Item::Mod(module) if module.content.is_none() => {
-                self.children.push(module.ident.to_string());
-                if let Some(file) = module.attrs.iter().find_map(mounted_file) {
-                    self.mounts.insert(module.ident.to_string(), file);
-                }
-            }
+            Item::Mod(module) if module.content.is_none() => self.children.push(module.ident.to_string()),
             Item::Use(import) => self.add_uses(&[], &import.tree),
             Item::Struct(syn::ItemStruct { vis: Visibility::Public(_), ident, .. })
             | Item::Enum(syn::ItemEnum { vis: Visibility::Public(_), ident, .. })
@@ -213,14 +202,6 @@ impl Visit<'_> for Module {
 fn is_for_tests(attribute: &Attribute) -> bool {
     attribute.path().is_ident("cfg")
         && attribute.meta.require_list().is_ok_and(|list| list.tokens.to_string().contains("test"))
-}
-
-fn mounted_file(attribute: &Attribute) -> Option<String> {
-    let pair = attribute.meta.require_name_value().ok().filter(|pair| pair.path.is_ident("path"))?;
-    match &pair.value {
-        syn::Expr::Lit(syn::ExprLit { lit: syn::Lit::Str(file), .. }) => Some(file.value()),
-        _ => None,
-    }
 }
 
 fn append(path: &[String], segment: &impl ToString) -> Segments {

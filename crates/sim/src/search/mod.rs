@@ -12,12 +12,11 @@
 //! | `stress` | heavy load or one fault in a healthy ensemble, with limits on its effects |
 //! | `sweep` | a fault at each point of one run |
 //! | `case`, `shrink` | a drawn world as text, and the search for a smaller one that fails too |
-//!
-//! `lib.rs` declares `releases`, and says why.
 
 mod case;
 mod draws;
 mod page;
+mod releases;
 mod runner;
 mod shrink;
 mod stress;
@@ -25,8 +24,11 @@ mod swarm;
 mod sweep;
 
 pub use case::{Case, Mode, ParseCaseError};
+#[cfg(feature = "tokio-no-provider")]
 pub(crate) use draws::DrawnSettings;
 pub use page::Page;
+pub use releases::{Release, check_machine, check_releases};
+#[cfg(test)]
 pub(crate) use runner::chosen_seeds;
 pub use runner::{check, check_determinism, check_with};
 pub use shrink::{Shrink, Shrunk};

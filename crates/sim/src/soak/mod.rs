@@ -7,9 +7,11 @@
 //! | `operations` | an operator follows the manual, with each way to start a server |
 //! | `deployment` | the computers, faults and ledger of writes that those two share |
 //! | `consensus` | servers that run a bare `Consensus` |
-//!
-//! `lib.rs` declares `deployment` and `operations`, and says why.
 
 mod consensus;
+#[cfg(feature = "tokio-no-provider")]
+mod deployment;
+#[cfg(feature = "axum-no-provider")]
+mod operations;
 #[cfg(feature = "tokio-no-provider")]
 mod replicas;

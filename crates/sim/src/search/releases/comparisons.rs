@@ -16,7 +16,7 @@ use quorate::types::{SeededRng, ServerId};
 use super::NAME;
 use super::release::fail;
 use super::rollout::shuffled;
-use crate::search::DrawnSettings;
+use crate::search::draws::DrawnSettings;
 use crate::{CoveragePoint, Process, SimServer, Swarm, SwarmReport, World, WorldConfig};
 
 /// How long a starting server waits for its verdict, as the manual states.

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use quorate::machine::Machine;
 use quorate::types::SeededRng;
 
-use crate::search::chosen_seeds;
+use crate::search::runner::chosen_seeds;
 use crate::{Swarm, SwarmReport};
 
 pub use release::Release;

@@ -4,8 +4,8 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use super::site::Site;
-use crate::deployment::Deployment as _;
-use crate::deployment::faults::{crash_loop, hit};
+use crate::soak::deployment::Deployment as _;
+use crate::soak::deployment::faults::{crash_loop, hit};
 
 /// Injects faults whenever the operator allows them, until the future is dropped.
 pub(super) async fn inject(site: &Site) -> Infallible {

@@ -13,7 +13,7 @@ use super::operator::{Operator, Outcome};
 use super::release::Release;
 use super::site::Process;
 use super::way::{Listing, Parts, Settings, Way, addresses};
-use crate::deployment::HTTP_PATH;
+use crate::soak::deployment::HTTP_PATH;
 
 /// An ephemeral node that shows whether a session lives.
 const HELD: &str = "/held";

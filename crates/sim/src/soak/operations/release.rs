@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use quorate::ServerBuilder;
 use quorate::machine::{Context, Machine, Machines};
 
-use crate::deployment::tally::{NAME, Tally};
+use crate::soak::deployment::tally::{NAME, Tally};
 
 /// The type that follows [`Tally`]. It has the same commands and answers.
 #[derive(Clone, Default, Serialize, Deserialize)]

@@ -13,7 +13,7 @@ use super::CLUSTER;
 use super::operator::{Operator, Outcome};
 use super::site::Process;
 use super::way::{BACKUP, Listing, Parts, SESSION_MAX, Settings, Way};
-use crate::deployment::Deployment as _;
+use crate::soak::deployment::Deployment as _;
 
 /// How long replicas are watched that must not found an ensemble.
 const WATCHED: Duration = Duration::from_secs(10);

@@ -16,7 +16,7 @@ use quorate::{Node, Server};
 
 use super::own_parts::Stores;
 use super::way::{Settings, host_name};
-use crate::deployment::{Computer, Deployment, WriteLedger};
+use crate::soak::deployment::{Computer, Deployment, WriteLedger};
 use crate::{Actor, World};
 
 /// How long a job may take on its host.

@@ -19,8 +19,8 @@ use super::CLUSTER;
 use super::own_parts::{self, ByAddress};
 use super::release::Release;
 use crate::Host;
-use crate::deployment::serve_http;
 use crate::search::DrawnSettings;
+use crate::soak::deployment::serve_http;
 use crate::world::host::Starting;
 
 /// The longest session timeout, and so the time that a restore waits for old locks.

@@ -15,7 +15,7 @@ use super::draws::{millis, up_to};
 use super::handlers;
 use super::service::{SHARDS, Service};
 use crate::checks::Asked;
-use crate::deployment::Deployment as _;
+use crate::soak::deployment::Deployment as _;
 use crate::{CoveragePoint, Workload};
 
 /// The number of the lock among the resources.

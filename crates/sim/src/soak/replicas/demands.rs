@@ -12,7 +12,7 @@ use super::draws::{millis, seconds};
 use super::replica::Order;
 use super::service::{Service, State};
 use crate::CoveragePoint;
-use crate::deployment::Deployment as _;
+use crate::soak::deployment::Deployment as _;
 
 /// How long healed replicas may take to become ready.
 const RECOVERY_TIME: Duration = seconds(60);

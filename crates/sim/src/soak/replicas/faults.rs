@@ -10,8 +10,8 @@ use quorate::types::SeededRng;
 use super::draws::{below, millis, pick, seconds, up_to};
 use super::service::Service;
 use super::setup::Extra;
-use crate::deployment::Deployment as _;
-use crate::deployment::faults::{crash_loop, hit};
+use crate::soak::deployment::Deployment as _;
+use crate::soak::deployment::faults::{crash_loop, hit};
 
 /// Injects faults, at most two at a time, until the future is dropped. Some hit the founding.
 pub(super) async fn inject(service: &Service) -> Infallible {

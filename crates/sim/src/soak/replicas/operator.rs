@@ -18,8 +18,8 @@ use super::service::{DIR, Service, State};
 use super::setup::Extra;
 use super::workers::Workers;
 use super::{Excused, demands, faults};
-use crate::deployment::Deployment as _;
-use crate::deployment::faults::{crash, crash_loop};
+use crate::soak::deployment::Deployment as _;
+use crate::soak::deployment::faults::{crash, crash_loop};
 
 /// How long the operator waits beyond the time for a stop, before it kills the replica.
 const GRACE: Duration = seconds(5);

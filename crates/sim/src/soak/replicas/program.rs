@@ -24,8 +24,8 @@ use super::service::{DIR, Service};
 use super::setup::WorkerPort;
 use super::{clients, demands, foundings, handlers};
 use crate::CoveragePoint;
-use crate::deployment::tally::{self, Tally};
 use crate::search::DrawnSettings;
+use crate::soak::deployment::tally::{self, Tally};
 
 /// The port of the servers, which also accepts workers with a secret.
 pub(super) const PORT: u16 = 7100;
@@ -108,7 +108,7 @@ impl Program {
         let builder = self.builder(ip);
         #[cfg(feature = "axum-no-provider")]
         let builder = if self.service.setup.is_in_http_port() {
-            match crate::deployment::serve_http(PORT) {
+            match crate::soak::deployment::serve_http(PORT) {
                 Ok(streams) => builder.streams(streams),
                 Err(error) => return self.stopped(&error),
             }

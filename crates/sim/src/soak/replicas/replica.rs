@@ -14,7 +14,7 @@ use quorate::service::ServiceHandle;
 use quorate::types::{ClusterId, Epoch, ServerId, SessionId, Time};
 
 use crate::checks::Holding;
-use crate::deployment::Computer;
+use crate::soak::deployment::Computer;
 
 /// A computer of a service.
 pub(super) type Replica = Computer<ReplicaState>;

@@ -16,7 +16,7 @@ use super::foundings::Foundings;
 use super::replica::{Replica, ReplicaState};
 use super::setup::Setup;
 use crate::checks::{Holders, QueueItems};
-use crate::deployment::{Deployment, WriteLedger};
+use crate::soak::deployment::{Deployment, WriteLedger};
 use crate::world::host::Conditions;
 use crate::{Actor, Failure, Host, World};
 

@@ -7,7 +7,7 @@ use super::super::replica::{Order, Saving};
 use super::super::service::{SHARDS, State};
 use super::super::{Excused, demands, faults, handlers};
 use super::{Operator, end};
-use crate::deployment::Deployment as _;
+use crate::soak::deployment::Deployment as _;
 
 impl Operator<'_> {
     /// Demands that the handlers work. In a calm world, then lets a host hang. It must lose its session, while the others write.

@@ -13,7 +13,7 @@ use super::super::program::add_replica;
 use super::super::replica::{Flaw, Order};
 use super::super::service::{DIR, Service};
 use super::{Operator, end, remove};
-use crate::deployment::Deployment as _;
+use crate::soak::deployment::Deployment as _;
 
 impl Operator<'_> {
     pub(super) async fn mishap(&mut self) {

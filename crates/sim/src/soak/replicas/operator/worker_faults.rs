@@ -8,7 +8,7 @@ use super::super::draws::seconds;
 use super::super::replica::Order;
 use super::super::workers::Workers;
 use super::{Operator, end};
-use crate::deployment::faults::hit;
+use crate::soak::deployment::faults::hit;
 
 /// How long the last fault lasts. A worker that cannot cope with it loses its lock within this time.
 const FAULT_TIME: Duration = seconds(9);

@@ -22,7 +22,7 @@ use super::super::{requests, supervised};
 use super::Program;
 use crate::CoveragePoint;
 use crate::checks::Asked;
-use crate::deployment::Deployment as _;
+use crate::soak::deployment::Deployment as _;
 
 impl Program {
     #[cfg_attr(

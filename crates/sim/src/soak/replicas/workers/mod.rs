@@ -125,7 +125,7 @@ fn client_builder(service: &Service, names: &[String]) -> Result<ClientBuilder, 
     let builder = Client::builder(servers.join(","));
     #[cfg(feature = "axum-no-provider")]
     let builder = if service.setup.is_in_http_port() {
-        builder.streams(quorate::transport::streams::Streams::over_http(crate::deployment::HTTP_PATH))
+        builder.streams(quorate::transport::streams::Streams::over_http(crate::soak::deployment::HTTP_PATH))
     } else {
         builder
     };
