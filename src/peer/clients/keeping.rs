@@ -43,6 +43,8 @@ impl Clients {
             Some(Standing::Superseded) if !is_own => self.close(core, id, CloseReason::Moved),
             // The connection that has resumed the session is attached only after this entry, so it is another one.
             Some(standing) if resumption::is_entry(transaction) => *standing = Standing::Superseded,
+            // The session has moved under a leader that logs no resumptions.
+            Some(_) if !is_own => self.close_kept(core, id),
             _ => {}
         }
     }

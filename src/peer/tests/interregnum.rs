@@ -292,6 +292,34 @@ fn kept_connection_is_closed_when_the_next_one_writes() {
 }
 
 #[test]
+fn kept_connection_is_closed_while_its_server_catches_up_on_an_unlogged_move() {
+    let only_here_and_first_leader = |config: &mut PeerConfig| {
+        config.timing.tick = Duration::from_secs(3);
+        config.set_keeps_clients_during_election([HERE, sid(5)].contains(&config.server));
+    };
+    let mut cluster = Cluster::new(5).tuned(only_here_and_first_leader).run();
+    assert_eq!(cluster.leader(), Some(sid(5)));
+    let old = cluster.connect(HERE);
+    cluster.create(old, "/n", CreateMode::PERSISTENT);
+    let watch = WatchRequest::Add { path: "/n".into(), mode: WatchMode::Persistent };
+    cluster.ask(old, Request::Watch(watch)).unwrap();
+    cluster.run_for(MOMENT);
+
+    cluster.isolate(HERE);
+    kill(&mut cluster, sid(5));
+    cluster.await_serving_of(&[2, 3, 4]);
+    let new = abandon_for(&mut cluster, old, OTHER);
+    for data in ["a", "b", "c"] {
+        cluster.ask(new, write(set("/n", data))).unwrap();
+    }
+    assert_eq!(closed(&cluster, old), None);
+    cluster.heal();
+    cluster.run_until("the old connection is closed", |c| closed(c, old).is_some());
+    let events = cluster.clients[&old].received.iter().filter(|one| matches!(one, Received::Event(_)));
+    assert_eq!(events.count(), 1);
+}
+
+#[test]
 fn resumed_connection_is_kept() {
     let (mut cluster, first) = keeping();
     let second = abandon_for(&mut cluster, first, OTHER);
