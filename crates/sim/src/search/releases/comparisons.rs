@@ -128,7 +128,12 @@ impl Operator {
         try_join(self.demand_halts(&diverged), self.disturb(&diverged, rng)).await?;
         self.install(&diverged, &healthy_build(), false);
         world.sleep(self.poll_interval()).await;
-        self.await_all_ready().await
+        self.await_all_ready().await?;
+        // A change outlasts a call that times out. It could otherwise make a quorum of the servers that diverge next.
+        self.demand("a membership change has not ended", MAX_WAIT + PATIENCE, async || {
+            self.has_fixed_members()
+        })
+        .await
     }
 
     fn install(&self, servers: &Servers, build: &Machines, is_faulty: bool) {
@@ -278,6 +283,12 @@ impl Operator {
             .iter()
             .flat_map(|it| it.members.voters().iter().map(|voter| voter.server).collect::<Vec<_>>())
             .collect()
+    }
+
+    /// Returns whether there is a leader, and no membership change is in progress.
+    fn has_fixed_members(&self) -> bool {
+        let leader = self.world.current_leader().and_then(|leader| leader.status());
+        leader.is_some_and(|status| status.next_members.is_none())
     }
 
     /// Returns whether there is a leader, with which all servers but these are synced.
