@@ -8,7 +8,7 @@ use std::mem::discriminant;
 use std::time::Duration;
 
 use quorate::quorum::Quorum;
-use quorate::types::{EnsembleId, ServerId, VoterList, Zxid};
+use quorate::types::{EnsembleId, Epoch, ServerId, VoterList, Zxid};
 
 use crate::checks::{Cluster, ServerView};
 use crate::{Actor, CoveragePoint, Failure, World};
@@ -214,10 +214,13 @@ impl<'a> Disks<'a> {
                 .any(|(data, other)| *data == Data::Ensemble(id) && other.durable.current >= left)
     }
 
-    /// Returns whether a server was emptied after the ensemble had counted its promise. Its own disk may not have named the
-    /// ensemble yet, but the others cannot know that it has acknowledged nothing.
+    /// Returns whether a server was emptied after the ensemble had counted its promise, and has not completed a synchronisation since.
+    /// Its own disk may not have named the ensemble yet, but the others cannot know that it has acknowledged nothing.
     fn has_lost_promise(&self, server: ServerId, data: Data) -> bool {
-        let Some((Data::Empty, emptied)) = self.0.get(&server) else { return false };
+        let Some((own, emptied)) = self.0.get(&server) else { return false };
+        if *own != Data::Empty && emptied.durable.current != Epoch::ZERO {
+            return false;
+        }
         let holders = self.0.values().filter(|(own, _)| *own == data);
         let mut records = holders.filter_map(|(_, view)| view.durable.membership.disks.get(&server));
         emptied.damaged && records.any(|record| Some(record.disk) != emptied.durable.membership.own_disk)
