@@ -123,7 +123,8 @@ impl Deadlines {
     /// Returns the time at which this learner gives up on a silent leader.
     #[inline]
     pub(super) fn of_silence(&self, core: &Core, state: &LinkState) -> Time {
-        if state.serving.is_synced() {
+        // UPTODATE can take effect long after it has arrived. A deadline that became shorter only then could already have passed.
+        if state.serving.has_begun() {
             return self.heard + core.config.sync_timeout.max(self.leader_timeouts.sync);
         }
         let Timeouts { sync, init } = self.timeouts(core);

@@ -53,6 +53,21 @@ fn learner_gives_up_a_leader_that_crashes_during_discovery() {
 }
 
 #[test]
+fn learner_that_is_still_applying_gives_up_a_silent_leader_after_the_sync_timeout() {
+    let mut net = Net::new(3, 0, 1);
+    net.form(1, &[2]);
+    net.commit(1, 3, &[1, 2]);
+    net.zab(3).hold_deliveries(true);
+    net.follow(3, 1);
+    net.run(Duration::from_millis(200));
+    assert!(!net.zab(3).is_synced());
+    net.crash_hard(1);
+    let timeout = net.server(3).config.sync_timeout;
+    net.run(timeout * 11 / 10);
+    assert_eq!(net.server(3).ended, [StepDownReason::LeaderSilent]);
+}
+
+#[test]
 fn leader_that_nobody_joins_steps_down() {
     let (mut net, timeout) = after_a_slow_write();
     net.lead(1);
