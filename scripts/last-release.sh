@@ -31,7 +31,7 @@ printf '\n| metric | type | meaning |\n|---|---|---|\n%s\n' "$added" >>$tree/$me
 # The same for the keys of zoo.cfg, and for the commands and their options.
 keys=docs/reference/configuration.md
 added=$(awk -F ' [|] ' '$1 == "| key" { of_keys = 1 } !/^[|]/ { of_keys = 0 } of_keys && !seen[$1]++ && NR > FNR' $tree/$keys $keys)
-printf '\n| key | default | meaning |\n|---|---|---|\n%s\n' "$added" >>$tree/$keys
+printf '\n## New keys\n\n| key | default | meaning |\n|---|---|---|\n%s\n' "$added" >>$tree/$keys
 commands=docs/reference/commands.md
 cat $commands >>$tree/$commands
 
