@@ -81,7 +81,8 @@ impl Servers {
             Some(fault) => fault.wrap(files),
             None => Box::new(files),
         };
-        let settings = self.setup.settings[server.number() as usize - 1];
+        let settings =
+            *self.setup.settings.get(server.number() as usize - 1).ok_or("a server has no settings")?;
         let storage = settings.wrap(&self.world, storage);
         let ensemble = Ensemble::majority(self.setup.members().iter().copied());
         let mut config = PeerConfig::new(CLUSTER, server, ensemble, self.seed(server));
