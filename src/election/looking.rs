@@ -132,7 +132,8 @@ impl Looking {
         is_first
     }
 
-    /// Handles a candidate's request for a vote. This server starts to vote if it may have become a voter without knowing.
+    /// Handles a candidate's request for a vote. This server starts to vote if it may have gained a vote without knowing: an
+    /// observer may have become a voter, and a voter of weight 0 may have gained a weight.
     ///
     /// This server may have missed a change of voters if the candidate has a later epoch. Equal epochs do not rule out such
     /// a change, because the candidate may have stored the new voters but not yet the new epoch. In that case this server
@@ -144,8 +145,7 @@ impl Looking {
         };
         let is_stuck = !request.reaches_quorum && self.since + config.grace() <= now;
         // Only a server that has had a leader can have missed a change of voters.
-        let may_be_new =
-            !config.is_voter() && own.epoch > Epoch::ZERO && candidate.freshness() >= own.freshness();
+        let may_be_new = own.epoch > Epoch::ZERO && candidate.freshness() >= own.freshness();
         if (candidate.epoch > own.epoch || (is_stuck && may_be_new)) && !self.sits_out() {
             self.candidate = self.history;
         }

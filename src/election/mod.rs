@@ -82,9 +82,9 @@
 //!    list has a better kind of data. Until it has served once, it also waits briefly for the servers that have not answered. Otherwise
 //!    a majority of empty servers could bootstrap a second ensemble. An observer may stand if it has a restored copy that the voters
 //!    lack.
-//! 7. *A server without a vote may begin to vote.* It may have become a voter in a change that it has missed, and the others may need
-//!    it for their quorum. So it votes when a candidate with a later epoch asks. If it has had a leader, it also votes when a candidate
-//!    whose history is at least as fresh still reaches no quorum after the grace period.
+//! 7. *A server without a vote may begin to vote.* It may have become a voter or gained a weight in a change that it has missed, and
+//!    the others may need it for their quorum. So it votes when a candidate with a later epoch asks. If it has had a leader, it also
+//!    votes when a candidate whose history is at least as fresh still reaches no quorum after the grace period.
 //!
 //! One limitation remains. Suppose that only one candidate has links to a quorum. Servers with a fresher history cannot
 //! vote for that candidate. If it needs their votes, no leader is elected until a link heals or the candidate has been

@@ -389,6 +389,24 @@ fn observer_votes_for_a_stuck_candidate_that_treats_it_as_a_voter() {
 }
 
 #[test]
+fn voter_of_weight_zero_votes_for_a_stuck_candidate() {
+    // The candidate may have stored a list in which 3 has a weight.
+    let quorum = Quorum::hierarchical((1..=3).map(|server| (sid(server), u32::from(server != 3), 0)));
+    let vote_after = |wait| {
+        let mut election = started(3, &quorum, Some(vote(2, 0, 3)));
+        receive(
+            &mut election,
+            NOW + wait,
+            1,
+            Notification { wants_answer: true, ..candidate(vote(2, 5, 1)) },
+        );
+        election.vote()
+    };
+    assert_eq!(vote_after(GIVE_UP), Some(vote(2, 5, 1)));
+    assert_eq!(vote_after(Duration::ZERO), None, "the candidate may still reach a quorum");
+}
+
+#[test]
 fn voter_of_weight_zero_never_wins() {
     let quorum = Quorum::hierarchical((1..=4).map(|server| (sid(server), u32::from(server != 4), 0)));
     let mut net = Network::new(3, quorum.clone(), &[]);
