@@ -6,7 +6,7 @@ use quorate_sim::World;
 use tokio::time::sleep;
 use tracing::{Instrument as _, Level};
 
-use super::support::{App, Log, check, seconds, start};
+use super::support::{App, Log, check, seconds, start, until};
 
 #[test]
 fn shard_runs_in_its_span_and_a_failed_task_is_logged_with_its_origin() {
@@ -28,6 +28,25 @@ fn shard_runs_in_its_span_and_a_failed_task_is_logged_with_its_origin() {
         app.host.exited().await;
         log.assert_count(&["pod{number=0}:shard{path=\"/s\" number=1", "at work"], 1);
         log.assert_count(&["pod{number=0}", file!(), "broken"], 1);
+    });
+}
+
+#[test]
+fn task_does_not_keep_the_span_of_its_caller_open() {
+    check(0..1, async |world: World| {
+        let log = Log::start(Level::INFO);
+        let set_up = async |session: SessionScope| {
+            let _request = tracing::info_span!("request").entered();
+            session.spawn(async {
+                tracing::info!("at work");
+                pending().await
+            });
+            Ok(())
+        };
+        let [_app] = start(&world, set_up).await;
+        until(&world, || log.count(&["at work"]) > 0).await;
+        log.assert_count(&["pod{number=0}", "at work"], 1);
+        log.assert_count(&["request", "at work"], 0);
     });
 }
 
