@@ -174,9 +174,9 @@ impl Shards {
     }
 
     /// Like [`serve`](Self::serve), but hands its shards over and returns once `stop` has completed. Each shard is released
-    /// only when its next owner is known, or when it has waited ten seconds for one. Without a quorum, this drops the work and
-    /// returns after 1.5 seconds, or after the [grace](Self::grace) if that is longer. In any case, it returns within ten
-    /// seconds plus the grace.
+    /// only when its next owner is known, or when it has waited for one for ten seconds or the [grace](Self::grace), whichever is
+    /// longer. Without a quorum, this drops the work and returns after 1.5 seconds, or after the grace if that is longer. In any
+    /// case, it returns within ten seconds plus the grace.
     ///
     /// # Errors
     ///

@@ -139,8 +139,9 @@ impl Shards {
         work: &impl Fn(Shard) -> F,
     ) -> Result<(), RecipeError> {
         let (mut left, clock) = (left.shared(), self.client.clock());
-        let mut plan_overdue =
-            pin!(left.clone().then(|()| clock.sleep_until(clock.now().time + HAND_OVER_LIMIT)));
+        // A shard that is released without a plan has no owner, so spend the longer part of the deadline on waiting for one.
+        let patience = HAND_OVER_LIMIT.max(self.grace);
+        let mut plan_overdue = pin!(left.clone().then(|()| clock.sleep_until(clock.now().time + patience)));
         let (mut wanted, mut owners, mut has_left) = (BTreeMap::new(), FuturesUnordered::new(), false);
         while !(has_left && owners.is_empty()) {
             let shards = futures::select_biased! {
@@ -148,7 +149,7 @@ impl Shards {
                     has_left = true;
                     continue;
                 }
-                // The planner may be dead while its session still lives. Open requests and the work then share the grace.
+                // The planner may be dead while its session still lives. Open requests and the work then share the remaining time.
                 () = plan_overdue => Default::default(),
                 notice = notices.next().fuse() => match notice {
                     Some(Notice::Plan(shards, _seen)) => shards,

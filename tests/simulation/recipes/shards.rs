@@ -303,3 +303,24 @@ fn stopping_member_gets_its_grace_although_the_planner_has_just_died() {
         assert_eq!(client.children("/saved").await.unwrap().names.len(), COUNT as usize / 2);
     });
 }
+
+#[test]
+fn stopping_member_with_a_long_grace_keeps_its_shards_until_a_new_planner_assigns_them() {
+    check(FEW_SEEDS, async |world: World| {
+        let (planner, seconds) = (world.process(), Duration::from_secs);
+        let patient = ClientOptions { session_timeout: seconds(30), ..ClientOptions::new([1; 32]) };
+        let first = Shards::new(&planner.client_with(patient), "/shards", COUNT).unwrap();
+        planner.spawn(async move { first.serve("first", |_| pending()).await });
+        world.sleep(seconds(5)).await;
+        let successor = world.process();
+        let second = Shards::new(&successor.client(), "/shards", COUNT).unwrap();
+        successor.spawn(async move { second.serve("second", |_| pending()).await });
+
+        let third = Shards::new(&world.client(), "/shards", COUNT).unwrap().grace(seconds(60));
+        let began = world.now();
+        let stop = world.sleep(seconds(5)).map(|()| planner.kill());
+        third.serve_until("third", stop, async |shard: Shard| shard.moving().await).await.unwrap();
+        let took = world.now().since(began);
+        assert!(seconds(25) < took && took < seconds(45), "{took:?}");
+    });
+}
