@@ -178,11 +178,15 @@ impl Lock {
 
     async fn take_if_free(&self, kind: Kind) -> Result<Option<Guard>, RecipeError> {
         let joining = pin!(Place::try_join(&self.client, &self.path, kind.markers(), &self.name));
-        let (place, names) = with_names(&self.client, &self.path, joining).await?;
-        if verdict(&names, place.path().name()).ok_or_else(|| place.removed())? == Verdict::Hold {
+        let (place, mut line) = with_names(&self.client, &self.path, joining).await?;
+        if verdict(&line, place.path().name()) != Some(Verdict::Hold) {
+            // The holder may just have dropped its guard. One more round trip lets that deletion arrive.
+            line = names(&self.client, &self.path).await?;
+        }
+        if verdict(&line, place.path().name()).ok_or_else(|| place.removed())? == Verdict::Hold {
             return Ok(Some(Guard::new(place)));
         }
-        self.client.report_lost_guards(&self.path, &names);
+        self.client.report_lost_guards(&self.path, &line);
         place.leave().await?;
         Ok(None)
     }

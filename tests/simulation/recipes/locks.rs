@@ -60,6 +60,21 @@ fn free_lock_takes_one_round_trip() {
 }
 
 #[test]
+fn try_acquire_gets_a_lock_whose_release_arrives_just_after_its_own_request() {
+    let one_way = Duration::from_millis(100);
+    let config = WorldConfig { client_latency: Latency::fixed(one_way), ..WorldConfig::default() };
+    check_with(FEW_SEEDS, &config, async |world: World| {
+        let [first, second] = [world.client(), world.client()];
+        second.create("/lock", "").await.unwrap();
+        let guard = Lock::new(&first, "/lock").unwrap().acquire().await.unwrap();
+        let attempt = world.spawn(async move { Lock::new(&second, "/lock")?.try_acquire().await });
+        world.sleep(one_way / 2).await;
+        drop(guard);
+        assert!(attempt.await.unwrap().unwrap().is_some());
+    });
+}
+
+#[test]
 fn hand_over_wakes_only_the_next_of_100_contenders_and_costs_five_messages() {
     check(FEW_SEEDS, async |world: World| {
         let lock = || Lock::new(&world.client(), "/locks/a").unwrap();
