@@ -25,6 +25,8 @@ fn run(dir: &TempDir, snapshot_every: u64, nodes: u8) -> (u64, u64) {
         Node::start(config.into(), Arc::new(transport), Arc::new(storage), clock.clone()).unwrap();
     let (client, client_driver) = Client::new([&node], clock, ClientOptions::new([1; 32])).unwrap();
     let work = async {
+        // Until the server serves, it has applied its log only up to the stored commit point.
+        client.connected().await.unwrap();
         for number in 0..nodes {
             client
                 .create(format!("/{}/{number}", number % 7), vec![number; 100_000])
