@@ -4,10 +4,10 @@
 #   cargo build --workspace --all-features --bins --example replicas
 #   scripts/upgrade.sh [COMMIT [OPTION…]]
 #
-# From the last release, the servers are upgraded one by one, go back, and are upgraded again. So are servers with `members`, also on
-# a custom transport, and replicas with seeds where the machine has network namespaces. From e7dac91, all servers are stopped and then
-# started with the new program. With a COMMIT, only the upgrade from that commit runs, and the options are passed to the script for
-# its servers.
+# From 0.1.5 and each later release, the servers are upgraded one by one, go back, and are upgraded again. So are servers with
+# `members`, also on a custom transport, and replicas with seeds where the machine has network namespaces. From 0.1.0, all servers are
+# stopped and then started with the new program. With a COMMIT, only the upgrade from that commit runs, and the options are passed to
+# the script for its servers.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 source scripts/releases.sh
@@ -36,6 +36,7 @@ upgrade() {
 if [ $# -gt 0 ]; then
     upgrade "$@"
 else
-    upgrade "$last_release"
-    upgrade "$first_release"
+    for release in "${direct_upgrades[@]}" "$first_release"; do
+        upgrade "$release"
+    done
 fi
