@@ -24,6 +24,9 @@ const STEPS_PER_TICK: usize = 300;
 
 const NEW_ENTRIES: usize = 4;
 
+/// The least time between two writes. A write can set a timer of a microsecond, so a write at each tick would keep time from passing.
+const WRITE_GAP: Duration = Duration::from_millis(1);
+
 /// The client that writes. It has the longest session timeout.
 const CLIENT: usize = 0;
 
@@ -37,14 +40,17 @@ pub fn heal(world: &mut World) -> Verdict {
         world.apply(Step::ReportSpace { server, is_full: false })?;
     }
     let deadline = world.now(0).time + DEADLINE;
-    let mut goal = None;
+    let (mut goal, mut next_write) = (None, world.now(0).time);
     while world.now(0).time < deadline && world.steps.len() < MAX_STEPS {
         if world.servers.iter().all(|server| server.serving.is_some()) {
             let committed = world.history.committed().len();
             if world.setup.subject == Subject::Peer && !world.clients.is_connected(CLIENT) {
                 world.apply(Step::Connect { client: CLIENT, server: random.below(servers) })?;
             } else if committed < *goal.get_or_insert(committed + NEW_ENTRIES) {
-                world.apply(write(world.setup.subject, random.below(servers)))?;
+                if next_write <= world.now(0).time {
+                    next_write = world.now(0).time + WRITE_GAP;
+                    world.apply(write(world.setup.subject, random.below(servers)))?;
+                }
             } else if is_everything_delivered(world) && world.clients.waiting().next().is_none() {
                 return Ok(());
             }
