@@ -1,11 +1,16 @@
-//! Model checking of two faults at once, and of membership changes. These searches take minutes, so they run only on request:
-//! `cargo long-tests --test long_searches`.
+//! Model checking of partitions, of two faults at once, and of membership changes. These searches take minutes, so they run only
+//! on request: `cargo long-tests --test long_searches`.
 #![allow(clippy::panic, reason = "a test fails by panicking")]
 
 mod holds;
 
 use holds::assert_holds;
 use quorate_sim::model::{PeerBounds, ZabBounds};
+
+#[test]
+fn zab_is_correct_with_a_partition_at_any_time() {
+    assert_holds(&ZabBounds { proposals: 1, partitions: 1, follows: 3, ..ZabBounds::new(3) }.check(), 5_000);
+}
 
 #[test]
 fn zab_is_correct_with_a_crash_and_a_partition_at_any_time() {

@@ -86,11 +86,6 @@ fn zab_is_correct_with_a_crash_at_any_time() {
 }
 
 #[test]
-fn zab_is_correct_with_a_partition_at_any_time() {
-    assert_holds(&ZabBounds { proposals: 1, partitions: 1, follows: 3, ..ZabBounds::new(3) }.check(), 5_000);
-}
-
-#[test]
 fn reduced_search_visits_fewer_states() {
     let reduced = two_elections();
     let full = ZabBounds { reduced: false, ..two_elections() };
