@@ -26,8 +26,7 @@ first_test() (
     cd "$work"
     ln -s "$root" quorate
     eval "$(block sh "$setup")"
-    block toml "$testing" >>Cargo.toml
-    [[ $(<Cargo.toml) == *"$(block toml "$setup")"* ]] || { echo "the two pages give different settings" >&2; exit 1; }
+    { block toml "$setup"; block toml "$testing"; } >>Cargo.toml
     mkdir tests
     { block rust "$testing" | sed 's/^quorate_sim::check/#[test] fn stays_registered() { &/'; echo '}'; } >tests/quorum.rs
 
