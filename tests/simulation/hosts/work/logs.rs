@@ -1,6 +1,6 @@
 use std::future::pending;
 
-use quorate::recipes::{Config, Leadership, Lock, Mirror, Semaphore, Shard, Shards, contenders};
+use quorate::recipes::{Config, Leadership, Lock, Mirror, Queue, Semaphore, Shard, Shards, contenders};
 use quorate::service::{BoxError, SessionScope};
 use quorate_sim::World;
 use tokio::time::sleep;
@@ -8,12 +8,49 @@ use tracing::{Instrument as _, Level};
 
 use super::support::{App, Log, check, seconds, start, until};
 
-#[test]
-fn shard_runs_in_its_span_and_a_failed_task_is_logged_with_its_origin() {
-    async fn work(_: Shard) -> Result<(), BoxError> {
-        tracing::info!("at work");
+/// Runs each kind of work in a service that has a span. Returns the log, where each kind has one line "at work".
+async fn log_of_all_work(world: &World, level: Level) -> Log {
+    async fn work(kind: &'static str) -> Result<(), BoxError> {
+        tracing::info_span!("round").in_scope(|| tracing::info!(kind, "at work"));
         pending().await
     }
+    let log = Log::start(level);
+    let set_up = async |session: SessionScope| {
+        let client = session.client();
+        tracing::info_span!("request").in_scope(|| session.spawn(work("task")));
+        session.lead(Leadership::new(client, "/job")?, |_| work("job"));
+        session.lead(Leadership::new(client, "/hourly")?, |term| term.every(seconds(3_600), |_| work("run")));
+        session.consume(Queue::new(client, "/q")?, |_| work("item"));
+        Queue::new(client, "/q")?.put("").await?;
+        session.serve_shards(Shards::new(client, "/s", 1)?, "here", |_| work("shard")).await?;
+        Ok(())
+    };
+    let [_app] = start(world, set_up).await;
+    until(world, || log.count(&["at work"]) == 5).await;
+    log
+}
+
+#[test]
+fn no_long_lived_span_encloses_the_work_at_info_level() {
+    check(0..1, async |world: World| {
+        let log = log_of_all_work(&world, Level::INFO).await;
+        log.assert_count(&["INFO round:", "at work"], 3);
+        log.assert_count(&["INFO run{path=\"/hourly\" token=", "}:round:", "kind=\"run\""], 1);
+        log.assert_count(&["INFO item{path=\"/q/", "}:round:", "kind=\"item\""], 1);
+    });
+}
+
+#[test]
+fn jobs_and_shards_have_spans_at_debug_level() {
+    check(0..1, async |world: World| {
+        let log = log_of_all_work(&world, Level::DEBUG).await;
+        log.assert_count(&["INFO job{path=\"/job\" token=", "kind=\"job\""], 1);
+        log.assert_count(&["INFO shard{path=\"/s\" number=0 token=", "kind=\"shard\""], 1);
+    });
+}
+
+#[test]
+fn failed_task_is_logged_with_its_origin() {
     check(0..1, async |world: World| {
         let log = Log::start(Level::INFO);
         let set_up = async |session: SessionScope| {
@@ -21,32 +58,11 @@ fn shard_runs_in_its_span_and_a_failed_task_is_logged_with_its_origin() {
                 sleep(seconds(1)).await;
                 Err("broken".into())
             });
-            session.serve_shards(Shards::new(session.client(), "/s", 2)?, "here", work).await?;
             Ok(())
         };
         let [app] = start(&world, set_up).await;
         app.host.exited().await;
-        log.assert_count(&["pod{number=0}:shard{path=\"/s\" number=1", "at work"], 1);
-        log.assert_count(&["pod{number=0}", file!(), "broken"], 1);
-    });
-}
-
-#[test]
-fn task_does_not_keep_the_span_of_its_caller_open() {
-    check(0..1, async |world: World| {
-        let log = Log::start(Level::INFO);
-        let set_up = async |session: SessionScope| {
-            let _request = tracing::info_span!("request").entered();
-            session.spawn(async {
-                tracing::info!("at work");
-                pending().await
-            });
-            Ok(())
-        };
-        let [_app] = start(&world, set_up).await;
-        until(&world, || log.count(&["at work"]) > 0).await;
-        log.assert_count(&["pod{number=0}", "at work"], 1);
-        log.assert_count(&["request", "at work"], 0);
+        log.assert_count(&[file!(), "broken"], 1);
     });
 }
 
@@ -103,7 +119,7 @@ fn each_term_is_logged_with_the_reason_for_its_end() {
             (apps.iter().find(|app| app.client().session_id() == Some(first.session)).unwrap(), first)
         };
         let (app, first) = holder().await;
-        log.assert_count(&["job{path=\"/job\"", "returned `Ok`"], 1);
+        log.assert_count(&["path=\"/job\"", "returned `Ok`"], 1);
         app.client().delete(&first.path).await.unwrap();
 
         let (app, _) = holder().await;
