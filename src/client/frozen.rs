@@ -57,7 +57,7 @@ impl FrozenWarning {
         };
         if !self.is_logged.swap(true, Ordering::Relaxed) {
             tracing::warn!(
-                path = ?self.path.as_str(),
+                path = self.path.as_str(),
                 "a `{}` is still in use, but it is no longer updated because {advice}",
                 self.recipe
             );

@@ -42,7 +42,7 @@ impl Client {
         for node in in_the_way {
             lost.lock().remove(&node);
             tracing::error!(
-                node = ?node.as_str(),
+                node = node.as_str(),
                 "a request is waiting behind a lost guard that the same client still holds, which also blocks every other contender. A \
                  lost guard keeps its znode for as long as the session is alive, so drop the guard before you acquire again"
             );

@@ -46,7 +46,7 @@ impl<'a> TermLog<'a> {
     ) -> Self {
         let (token, session) = (guard.token(), guard.node().stat.ephemeral_owner);
         let previous_session = previous.map(tracing::field::display);
-        tracing::info!(?path, %token, %session, previous_session, "a job's term began");
+        tracing::info!(path = path.as_str(), %token, %session, previous_session, "a job's term began");
         let (status, began) = (client.track(|work| work.jobs.track(path)), client.clock().now().wall);
         status.lock().term = Some(TermStatus { token, began, previous, state: JobState::Running });
         Self { client, path, token, session, reasons, status, end: TermEnd::Dropped }
@@ -78,7 +78,7 @@ impl<'a> TermLog<'a> {
 impl Drop for TermLog<'_> {
     fn drop(&mut self) {
         let (path, token, session, reason) = (self.path, self.token, self.session, self.reason());
-        tracing::info!(?path, %token, %session, reason, "a job's term ended");
+        tracing::info!(path = path.as_str(), %token, %session, reason, "a job's term ended");
         let at = self.client.clock().now().wall;
         let mut status = self.status.lock();
         // A second candidate in this process may already be leading.

@@ -14,7 +14,11 @@ pub(super) struct WaitSpan<'a> {
 
 impl<'a> WaitSpan<'a> {
     pub(super) fn begin(client: &'a Client, path: &ZnodePath) -> Self {
-        Self { client, began: client.clock().now().time, span: tracing::debug_span!("lock_wait", ?path) }
+        Self {
+            client,
+            began: client.clock().now().time,
+            span: tracing::debug_span!("lock_wait", path = path.as_str()),
+        }
     }
 }
 

@@ -93,13 +93,13 @@ impl Driver {
                 } else {
                     "a state machine's newest version takes effect once all members support it"
                 };
-                tracing::info!(%server, machine = ?name, ?version, newest_version, "{message}");
+                tracing::info!(%server, machine = name.as_str(), ?version, newest_version, "{message}");
             }
             if let Some(cause) = &status.second_copy_failure
                 && last.as_ref().is_none_or(|last| last.second_copy_failure.is_none())
             {
                 tracing::warn!(
-                    %server, machine = ?name, cause,
+                    %server, machine = name.as_str(), cause,
                     "the second copy of a state machine is no longer usable, so each snapshot now blocks writes while it clones the \
                      state; see `cause`"
                 );
@@ -107,7 +107,7 @@ impl Driver {
             let slow_calls = status.slow_calls.saturating_sub(last.map_or(0, |last| last.slow_calls));
             if slow_calls > 0 {
                 tracing::warn!(
-                    %server, machine = ?name, slow_calls, ?longest_apply, ?longest_query, ?longest_copy,
+                    %server, machine = name.as_str(), slow_calls, ?longest_apply, ?longest_query, ?longest_copy,
                     "a state machine is slow, and its calls block all writes; an apply or a query that takes as long as the sync timeout \
                      causes a leader election"
                 );

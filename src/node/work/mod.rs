@@ -85,7 +85,7 @@ impl<T: Clone + Default> Table<T> {
         drop(paths);
         if !self.has_warned.swap(true, Ordering::Relaxed) {
             tracing::warn!(
-                ?path,
+                path = path.as_str(),
                 "this path is missing from the metrics and the admin page, because they are limited to {MAX_PATHS} paths of up to \
                  {MAX_PATH_LEN} bytes for each kind of work. The work itself is not affected"
             );

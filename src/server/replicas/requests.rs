@@ -51,7 +51,7 @@ pub(super) async fn change_members(
 ) -> Result<(), ClientError> {
     let change = MemberChange { expected: Some(version), ..MemberChange::replace_all(to_ensemble(members)) };
     let members = client.change_members(change).await?;
-    tracing::info!(members = ?members.to_string(), "the ensemble's membership changed");
+    tracing::info!(members = members.to_string(), "the ensemble's membership changed");
     Ok(())
 }
 

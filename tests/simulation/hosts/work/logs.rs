@@ -1,10 +1,14 @@
-use std::future::pending;
+use std::fmt::Debug;
+use std::future::{pending, ready};
 
 use quorate::recipes::{Config, Leadership, Lock, Mirror, Queue, Semaphore, Shard, Shards, contenders};
 use quorate::service::{BoxError, SessionScope};
 use quorate_sim::World;
 use tokio::time::sleep;
-use tracing::{Instrument as _, Level};
+use tracing::field::{Field, Visit};
+use tracing::span::{Attributes, Id};
+use tracing::{Event, Instrument as _, Level, Subscriber};
+use tracing_subscriber::layer::{Context, Layer};
 
 use super::support::{App, Log, check, seconds, start, until};
 
@@ -64,6 +68,67 @@ fn failed_task_is_logged_with_its_origin() {
         app.host.exited().await;
         log.assert_count(&[file!(), "broken"], 1);
     });
+}
+
+/// A JSON layer or an exporter would keep the quotation marks of a value that is recorded with `?`.
+#[test]
+fn paths_and_errors_are_recorded_as_strings() {
+    struct Fields;
+    impl<S: Subscriber> Layer<S> for Fields {
+        fn on_new_span(&self, span: &Attributes<'_>, _: &Id, _: Context<'_, S>) {
+            span.record(&mut Self);
+        }
+
+        fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
+            event.record(&mut Self);
+        }
+    }
+    impl Visit for Fields {
+        fn record_str(&mut self, _: &Field, _: &str) {}
+
+        fn record_debug(&mut self, field: &Field, value: &dyn Debug) {
+            let text = format!("{value:?}");
+            assert!(!text.starts_with('"'), "the field {field} has quotation marks: {text}");
+        }
+    }
+    check(0..1, async |world: World| {
+        let log = Log::with_layer(Level::DEBUG, Fields);
+        fail_all_work(&world, &log, || "broken".into()).await;
+    });
+}
+
+#[test]
+fn control_characters_in_an_error_are_escaped() {
+    #[derive(Default, serde::Deserialize)]
+    #[serde(deny_unknown_fields)]
+    struct Settings {}
+    check(0..1, async |world: World| {
+        let log = Log::start(Level::WARN);
+        let app = fail_all_work(&world, &log, || "one\ntwo\x1b[2J".into()).await;
+        let _config = Config::follow(&app.client(), "/settings", Settings {}).await.unwrap();
+        app.client().put("/settings", r#"{"one\ntwo\u001b[2J":1}"#).await.unwrap();
+        until(&world, || log.count(&["failed to update the configuration"]) == 1).await;
+        for message in FAILURES.into_iter().chain(["failed to update the configuration"]) {
+            log.assert_count(&[message, r"one\ntwo\u{1b}[2J"], log.count(&[message]));
+        }
+    });
+}
+
+const FAILURES: [&str; 3] = ["a job has failed", "a queue item failed", "the work for a shard failed"];
+
+/// Starts a service whose job, item and shard fail with `error`, and waits until each of the [`FAILURES`] is logged.
+async fn fail_all_work(world: &World, log: &Log, error: fn() -> BoxError) -> App {
+    let set_up = move |session: SessionScope| async move {
+        let (client, fail) = (session.client(), move || ready(Err(error())));
+        session.lead(Leadership::new(client, "/job")?, move |term| term.every(seconds(1), move |_| fail()));
+        session.consume(Queue::new(client, "/q")?, move |_| fail());
+        Queue::new(client, "/q")?.put("").await?;
+        session.serve_shards(Shards::new(client, "/s", 1)?, "here", move |_| fail()).await?;
+        Ok(())
+    };
+    let [app] = start(world, set_up).await;
+    until(world, || FAILURES.iter().all(|message| log.count(&[message]) > 0)).await;
+    app
 }
 
 #[test]

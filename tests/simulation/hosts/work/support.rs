@@ -9,6 +9,9 @@ use quorate_sim::{Host, World};
 use tokio::sync::Notify;
 use tracing::subscriber::{DefaultGuard, NoSubscriber};
 use tracing::{Dispatch, Instrument as _, Level};
+use tracing_subscriber::Registry;
+use tracing_subscriber::filter::LevelFilter;
+use tracing_subscriber::layer::{Identity, Layer, SubscriberExt as _};
 
 pub use super::super::support::{check, seconds};
 
@@ -76,13 +79,18 @@ struct Text(Arc<Mutex<String>>);
 
 impl Log {
     pub fn start(level: Level) -> Self {
+        Self::with_layer(level, Identity::new())
+    }
+
+    /// Also passes each span and event to `layer`.
+    pub fn with_layer(level: Level, layer: impl Layer<Registry> + Send + Sync) -> Self {
         // While only one subscriber exists, a thread without it can disable a log statement for all threads.
         static SECOND: LazyLock<Dispatch> = LazyLock::new(|| Dispatch::new(NoSubscriber::new()));
         LazyLock::force(&SECOND);
         let text = Text::default();
         let writer = text.clone();
-        let format = tracing_subscriber::fmt().with_ansi(false).with_max_level(level);
-        let subscriber = format.with_writer(move || writer.clone()).finish();
+        let format = tracing_subscriber::fmt::layer().with_ansi(false).with_writer(move || writer.clone());
+        let subscriber = Registry::default().with(layer).with(format).with(LevelFilter::from(level));
         Self { text, _subscriber: tracing::subscriber::set_default(subscriber) }
     }
 
