@@ -1,4 +1,5 @@
-use std::fmt::Debug;
+use std::error::Error;
+use std::fmt::{self, Debug, Display, Formatter};
 use std::future::{pending, ready};
 
 use quorate::recipes::{Config, Leadership, Lock, Mirror, Queue, Semaphore, Shard, Shards, contenders};
@@ -54,19 +55,20 @@ fn jobs_and_shards_have_spans_at_debug_level() {
 }
 
 #[test]
-fn failed_task_is_logged_with_its_origin() {
+fn failed_task_is_logged_with_its_origin_and_its_cause() {
     check(0..1, async |world: World| {
         let log = Log::start(Level::INFO);
         let set_up = async |session: SessionScope| {
             session.spawn(async {
                 sleep(seconds(1)).await;
-                Err("broken".into())
+                Err(error_with_a_cause())
             });
             Ok(())
         };
         let [app] = start(&world, set_up).await;
         app.host.exited().await;
-        log.assert_count(&[file!(), "broken"], 1);
+        log.assert_count(&[file!(), "delivering: expired"], 1);
+        log.assert_count(&["the service has stopped", "delivering: expired"], 1);
     });
 }
 
@@ -112,6 +114,33 @@ fn control_characters_in_an_error_are_escaped() {
             log.assert_count(&[message, r"one\ntwo\u{1b}[2J"], log.count(&[message]));
         }
     });
+}
+
+#[test]
+fn failure_is_logged_with_its_cause() {
+    check(0..1, async |world: World| {
+        let log = Log::start(Level::WARN);
+        fail_all_work(&world, &log, error_with_a_cause).await;
+        for message in FAILURES {
+            log.assert_count(&[message, "delivering: expired"], log.count(&[message]));
+        }
+    });
+}
+
+fn error_with_a_cause() -> BoxError {
+    #[derive(Debug)]
+    struct Delivery(BoxError);
+    impl Display for Delivery {
+        fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+            f.write_str("delivering")
+        }
+    }
+    impl Error for Delivery {
+        fn source(&self) -> Option<&(dyn Error + 'static)> {
+            Some(&*self.0)
+        }
+    }
+    Delivery("expired".into()).into()
 }
 
 const FAILURES: [&str; 3] = ["a job has failed", "a queue item failed", "the work for a shard failed"];
