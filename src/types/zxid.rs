@@ -131,6 +131,21 @@ impl Zxid {
     }
 }
 
+/// Converts to the 64-bit form, which has the same order. Store and compare a fencing token in this form, because its text does not
+/// sort: `3.10` is larger than `3.9`.
+///
+/// ```
+/// use quorate::{Epoch, Zxid};
+///
+/// let [older, newer] = [9, 10].map(|counter| u64::from(Zxid::new(Epoch::new(3), counter)));
+/// assert!(older < newer);
+/// ```
+impl From<Zxid> for u64 {
+    fn from(zxid: Zxid) -> Self {
+        zxid.as_u64()
+    }
+}
+
 impl fmt::Display for Zxid {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}.{}", self.epoch().0, self.counter())
