@@ -29,7 +29,7 @@ pub struct Router {
 #[non_exhaustive]
 pub enum Route {
     /// This process owns the shard. A move waits until this value is dropped, for up to five seconds. Write through it, because
-    /// the shard can be lost at any time.
+    /// the shard can be lost at any time. [`Shard::state`] has what the process keeps in memory for the shard.
     Mine(Shard),
     /// The process at this address owned the shard a moment ago.
     There(String),
@@ -67,7 +67,7 @@ impl Router {
         let (number, client) = (self.shards.shard_of(key), &self.shards.client);
         let (other, local) = (self.owner(number).filter(|_| client.has_lease()), self.shards.local.lock());
         match local.owned.get(&number) {
-            Some(shard) if shard.stays() => Route::Mine(shard.clone()),
+            Some(shard) if shard.stays() => Route::Mine(shard.for_request()),
             Some(_) => Route::Nobody,
             // A node with the own address is just being claimed or released, or is that of an earlier process.
             None => {

@@ -22,6 +22,7 @@ mod select_loops;
 mod semaphore;
 mod sessions;
 mod several;
+mod shard_states;
 mod shards;
 mod support;
 mod value;
