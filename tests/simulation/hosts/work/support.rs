@@ -30,8 +30,20 @@ pub async fn start<const N: usize, F>(
 where
     F: Future<Output = Result<(), BoxError>> + Send + 'static,
 {
+    start_with(world, ServiceHandle::new, set_up).await
+}
+
+/// Like [`start`], with a handle from `new` for each replica.
+pub async fn start_with<const N: usize, F>(
+    world: &World,
+    new: impl Fn() -> ServiceHandle<()>,
+    set_up: impl Fn(SessionScope) -> F + Clone + Send + Sync + 'static,
+) -> [App; N]
+where
+    F: Future<Output = Result<(), BoxError>> + Send + 'static,
+{
     let apps = std::array::from_fn(|number| {
-        let (service, sigterm) = (ServiceHandle::new(), Arc::new(Notify::new()));
+        let (service, sigterm) = (new(), Arc::new(Notify::new()));
         let shared = (service.clone(), Arc::clone(&sigterm), set_up.clone());
         let host = world.host(&format!("app-{number}.app"), move |_| {
             let (service, sigterm, set_up) = shared.clone();
@@ -55,8 +67,12 @@ impl App {
         self.service.client().unwrap()
     }
 
-    pub async fn shut_down(&self) {
+    pub fn signal(&self) {
         self.sigterm.notify_one();
+    }
+
+    pub async fn shut_down(&self) {
+        self.signal();
         self.host.exited().await;
     }
 }

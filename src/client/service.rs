@@ -1,0 +1,32 @@
+//! What a recipe may ask of the service that owns its session. It is defined below the recipes, because the service uses them.
+
+use super::Client;
+
+/// The service that owns a session.
+pub(crate) trait Service: Send + Sync {
+    /// Lets a periodic run begin, unless the service is shutting down. The shutdown waits for the run until the result is dropped.
+    fn admit_run(&self) -> Option<RunPermit>;
+}
+
+pub(crate) type RunPermit = Box<dyn Send + Sync>;
+
+impl Client {
+    /// Marks this as the session of a service.
+    #[cfg(feature = "tokio-no-provider")]
+    pub(crate) fn give_to_service(&self, service: impl Service + 'static) {
+        self.handle.service.get_or_init(|| Box::new(service));
+    }
+
+    /// Returns whether this is the session of a service. No recipe may close that, because the service needs it to drain.
+    pub(crate) fn belongs_to_service(&self) -> bool {
+        self.handle.service.get().is_some()
+    }
+
+    /// Calls [`Service::admit_run`]. Without a service, every run is admitted.
+    pub(crate) fn admit_run(&self) -> Option<RunPermit> {
+        self.handle
+            .service
+            .get()
+            .map_or_else(|| Some(Box::new(()) as RunPermit), |service| service.admit_run())
+    }
+}

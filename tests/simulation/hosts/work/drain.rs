@@ -1,0 +1,116 @@
+//! What a graceful shutdown does with periodic runs and with the instances of a registry.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use quorate::SessionId;
+use quorate::recipes::{Leadership, Run};
+use quorate::service::{BoxError, ServiceHandle, SessionScope};
+use quorate_sim::World;
+use tokio::time::sleep;
+use tracing::Level;
+
+use super::support::{App, Log, check, seconds, start_with, until};
+
+const PERIOD: Duration = seconds(6);
+const HOUR: Duration = seconds(3_600);
+
+/// A service with a periodic job.
+struct Job {
+    apps: [App; 3],
+    /// The session and the due time of each run that has begun.
+    begun: Arc<Mutex<Vec<(Option<SessionId>, i64)>>>,
+}
+
+impl Job {
+    /// Returns once the first run has begun. `pause` and `limit` are those of the drain.
+    async fn start(world: &World, run_time: Duration, pause: Duration, limit: Duration) -> Self {
+        let begun = Arc::<Mutex<Vec<_>>>::default();
+        let shared = Arc::clone(&begun);
+        let set_up = move |session: SessionScope| {
+            let (begun, client) = (Arc::clone(&shared), session.client().clone());
+            let work = move |run: Run| {
+                begun.lock().push((client.session_id(), run.due().as_millis()));
+                async move {
+                    sleep(run_time).await;
+                    Ok::<_, BoxError>(())
+                }
+            };
+            let leadership = Leadership::new(session.client(), "/job").unwrap();
+            session.lead(leadership, move |term| term.every(PERIOD, work.clone()));
+            async { Ok(()) }
+        };
+        let apps = start_with(world, || ServiceHandle::new().with_drain(pause, limit), set_up).await;
+        until(world, || !begun.lock().is_empty()).await;
+        Self { apps, begun }
+    }
+
+    /// Returns the replica of the last run.
+    fn holder(&self) -> &App {
+        let (session, _) = *self.begun.lock().last().unwrap();
+        self.apps.iter().find(|app| app.service.client().is_ok_and(|it| it.session_id() == session)).unwrap()
+    }
+}
+
+#[test]
+fn rollout_repeats_no_run() {
+    check(0..2, async |world: World| {
+        let job = Job::start(&world, seconds(3), Duration::ZERO, seconds(5)).await;
+        for runs in 2..5 {
+            let holder = job.holder();
+            holder.shut_down().await;
+            holder.host.restart();
+            until(&world, || job.begun.lock().len() == runs).await;
+        }
+        let begun = job.begun.lock();
+        assert_eq!(
+            begun.iter().map(|(_, due)| due - begun[0].1).collect::<Vec<_>>(),
+            [0, 6_000, 12_000, 18_000]
+        );
+    });
+}
+
+#[test]
+fn no_run_begins_on_a_replica_after_its_signal() {
+    check(0..1, async |world: World| {
+        let job = Job::start(&world, seconds(1), PERIOD + seconds(2), seconds(5)).await;
+        job.holder().shut_down().await;
+        until(&world, || job.begun.lock().len() == 2).await;
+        let begun = job.begun.lock();
+        assert_ne!(begun[0].0, begun[1].0);
+        assert_eq!(begun[1].1 - begun[0].1, 6_000);
+    });
+}
+
+#[test]
+fn hung_run_delays_no_refusal_and_is_cancelled_at_the_limit_or_before_the_stop_timeout() {
+    for (limit, expected) in [(seconds(4), seconds(4)), (Duration::MAX, seconds(20))] {
+        check(0..1, async |world: World| {
+            let log = Log::start(Level::WARN);
+            let job = Job::start(&world, HOUR, Duration::ZERO, limit).await;
+            let (holder, began) = (job.holder(), world.now());
+            holder.signal();
+            world.sleep(seconds(1) / 10).await;
+            assert!(holder.service.current().is_err());
+            holder.host.exited().await;
+            let took = world.now().since(began);
+            assert!((expected..expected + seconds(1)).contains(&took), "the shutdown took {took:?}");
+            log.assert_count(&["a periodic run did not finish"], 1);
+            log.assert_count(&["drain timed out"], 0);
+        });
+    }
+}
+
+#[test]
+fn shutdown_with_a_hung_run_and_without_a_quorum_keeps_its_limit() {
+    check(0..2, async |world: World| {
+        let (pause, limit) = (seconds(1), seconds(5));
+        let job = Job::start(&world, HOUR, pause, limit).await;
+        let (holder, began) = (job.holder(), world.now());
+        holder.host.isolate();
+        holder.shut_down().await;
+        let took = world.now().since(began);
+        assert!(took <= seconds(9) + pause + limit, "the shutdown took {took:?}");
+    });
+}
