@@ -1,11 +1,18 @@
 //! What a recipe may ask of the service that owns its session. It is defined below the recipes, because the service uses them.
 
+use std::future::pending;
+
+use futures::future::BoxFuture;
+
 use super::Client;
 
 /// The service that owns a session.
 pub(crate) trait Service: Send + Sync {
     /// Lets a periodic run begin, unless the service is shutting down. The shutdown waits for the run until the result is dropped.
     fn admit_run(&self) -> Option<RunPermit>;
+
+    /// Waits until the shutdown directs requests to the other replicas, which is when it hands off its shards.
+    fn redirects_requests(&self) -> BoxFuture<'_, ()>;
 }
 
 pub(crate) type RunPermit = Box<dyn Send + Sync>;
@@ -28,5 +35,13 @@ impl Client {
             .service
             .get()
             .map_or_else(|| Some(Box::new(()) as RunPermit), |service| service.admit_run())
+    }
+
+    /// Calls [`Service::redirects_requests`]. Without a service, never returns.
+    pub(crate) async fn service_redirects_requests(&self) {
+        match self.handle.service.get() {
+            Some(service) => service.redirects_requests().await,
+            None => pending().await,
+        }
     }
 }

@@ -1,11 +1,14 @@
 //! What a graceful shutdown does with periodic runs and with the instances of a registry.
 
+use std::future::{pending, ready};
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::FutureExt as _;
+use futures::future::{join, try_join};
 use parking_lot::Mutex;
 use quorate::SessionId;
-use quorate::recipes::{Leadership, Run};
+use quorate::recipes::{Leadership, RecipeError, Registration, Registry, Run};
 use quorate::service::{BoxError, ServiceHandle, SessionScope};
 use quorate_sim::World;
 use tokio::time::sleep;
@@ -112,5 +115,36 @@ fn shutdown_with_a_hung_run_and_without_a_quorum_keeps_its_limit() {
         holder.shut_down().await;
         let took = world.now().since(began);
         assert!(took <= seconds(9) + pause + limit, "the shutdown took {took:?}");
+    });
+}
+
+#[test]
+fn instance_leaves_its_registry_before_requests_are_refused_and_a_plain_registration_stays() {
+    check(0..2, async |world: World| {
+        let new = || ServiceHandle::new().with_drain(seconds(2), seconds(5));
+        let [app, other, _third] = start_with(&world, new, async |_| Ok(())).await;
+        let (service, caller) = (app.service.clone(), other.client());
+        let open = move || ready(service.client());
+        let registry = Registry::new(&caller, "/services").unwrap();
+        let (instance, driver) =
+            registry.register(open.clone(), &registry.instance("api", "1", "here")).unwrap();
+        let (alive, plain_driver) = Registration::new(open, "/alive", "").unwrap();
+        let (driver, mut ended) = driver.remote_handle();
+        let drivers = Mutex::new(Some(join(driver, plain_driver)));
+        world.host("drivers", move |_| {
+            drivers.lock().take().unwrap().then(|_| pending::<Result<(), String>>())
+        });
+        try_join(instance.registered(), alive.registered()).await.unwrap();
+        let exists = async |path| caller.exists(path).linearizable().await.unwrap().is_some();
+
+        app.signal();
+        world.sleep(seconds(3) / 2).await;
+        assert!(exists("/services/api/1").await);
+        world.sleep(seconds(1)).await;
+        assert_eq!(try_join(instance.set("new"), instance.registered()).await, Ok(((), ())));
+        assert_eq!((exists("/services/api/1").await, exists("/alive").await), (false, true));
+        assert!(app.service.current().is_ok());
+        assert_eq!((&mut ended).now_or_never(), None);
+        assert!(matches!(ended.await, Err(RecipeError::NoClient(_))));
     });
 }
