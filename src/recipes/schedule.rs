@@ -26,6 +26,17 @@ impl Schedule {
         Self { due: began.saturating_sub(into_period).saturating_add(self.period), ..self }
     }
 
+    /// Returns how many later due times have also passed by `now`.
+    pub(super) fn missed_by(self, now: i64) -> i64 {
+        now.saturating_sub(self.due).checked_div(self.period).unwrap_or(0)
+    }
+
+    /// Returns whether the due time has the ten digits of seconds since 1970, although `now` has the thirteen of milliseconds.
+    pub(super) fn is_in_seconds(self, now: i64) -> bool {
+        let digits = |time: i64| time.checked_ilog10().map(|log| log + 1);
+        digits(self.due) == Some(10) && digits(now) == Some(13)
+    }
+
     /// Returns whether no run that began by `now` can have left this due time.
     pub(super) fn is_too_far_ahead(self, now: i64) -> bool {
         self.due.saturating_sub(now) > self.period.saturating_add(CLOCK_TOLERANCE)

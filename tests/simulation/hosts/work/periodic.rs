@@ -207,3 +207,60 @@ fn daily_job_notices_within_a_minute_that_the_clocks_were_corrected() {
         log.assert_count(&["reports"], 2);
     });
 }
+
+#[test]
+fn skipped_due_times_are_logged_with_their_number_at_most_once_a_minute() {
+    async fn overrun(_: Run) -> Result<(), BoxError> {
+        sleep(seconds(3)).await;
+        Ok(())
+    }
+    check(0..1, async |world: World| {
+        let log = Log::start(Level::WARN);
+        let set_up = async |session: SessionScope| {
+            let at = |path| Leadership::new(session.client(), path);
+            session.lead(at("/late")?, |term| term.every(PERIOD, idle));
+            session.lead(at("/slow")?, |term| term.every(seconds(1), overrun));
+            Ok(())
+        };
+        let [app] = start(&world, set_up).await;
+        world.sleep(seconds(70)).await;
+        log.assert_count(&["skipped due times", "/slow"], 2);
+        log.assert_count(&["skipped due times", "/late"], 0);
+        app.shut_down().await;
+        world.sleep(3 * PERIOD).await;
+        app.host.restart();
+        world.sleep(PERIOD).await;
+        log.assert_count(&["skipped due times", "/late", "skipped=2"], 1);
+    });
+}
+
+#[test]
+fn due_time_in_seconds_restarts_the_schedule_with_a_warning() {
+    check(0..1, async |world: World| {
+        let log = Log::start(Level::WARN);
+        let (attempts, [app]) = Attempts::start(&world, 0).await;
+        world.sleep(seconds(5)).await;
+        let due = attempts.0.lock()[0] / 1_000 + 10;
+        app.client().set("/job/next-run", format!(r#"{{"due":{due}}}"#)).await.unwrap();
+        world.sleep(PERIOD + seconds(1)).await;
+        let offsets = attempts.offsets();
+        assert!((4_000..6_000).contains(&offsets[1]) && offsets[2] == offsets[1] + 20_000, "{offsets:?}");
+        log.assert_count(&["/job/next-run", "milliseconds"], 1);
+    });
+}
+
+#[test]
+fn second_job_at_a_path_is_reported() {
+    check(0..1, async |world: World| {
+        let log = Log::start(Level::WARN);
+        let set_up = async |session: SessionScope| {
+            for path in ["/once", "/twice", "/twice"] {
+                session.lead(Leadership::new(session.client(), path)?, |term| term.every(PERIOD, idle));
+            }
+            Ok(())
+        };
+        let [_app] = start(&world, set_up).await;
+        log.assert_count(&["two jobs have the same path"], 1);
+        log.assert_count(&["two jobs have the same path", "/twice"], 1);
+    });
+}
