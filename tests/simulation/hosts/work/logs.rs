@@ -39,9 +39,10 @@ async fn log_of_all_work(world: &World, level: Level) -> Log {
 fn no_long_lived_span_encloses_the_work_at_info_level() {
     check(0..1, async |world: World| {
         let log = log_of_all_work(&world, Level::INFO).await;
-        log.assert_count(&["INFO round:", "at work"], 3);
-        log.assert_count(&["INFO run{path=\"/hourly\" token=", "}:round:", "kind=\"run\""], 1);
-        log.assert_count(&["INFO item{path=\"/q/", "}:round:", "kind=\"item\""], 1);
+        // The simulator's own span, which ends with the time, encloses everything.
+        log.assert_count(&["s}:round:", "at work"], 3);
+        log.assert_count(&["s}:run{path=\"/hourly\" token=", "}:round:", "kind=\"run\""], 1);
+        log.assert_count(&["s}:item{path=\"/q/", "}:round:", "kind=\"item\""], 1);
     });
 }
 
@@ -49,8 +50,8 @@ fn no_long_lived_span_encloses_the_work_at_info_level() {
 fn jobs_and_shards_have_spans_at_debug_level() {
     check(0..1, async |world: World| {
         let log = log_of_all_work(&world, Level::DEBUG).await;
-        log.assert_count(&["INFO job{path=\"/job\" token=", "kind=\"job\""], 1);
-        log.assert_count(&["INFO shard{path=\"/s\" number=0 token=", "kind=\"shard\""], 1);
+        log.assert_count(&["s}:job{path=\"/job\" token=", "kind=\"job\""], 1);
+        log.assert_count(&["s}:shard{path=\"/s\" number=0 token=", "kind=\"shard\""], 1);
     });
 }
 
