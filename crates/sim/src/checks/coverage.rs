@@ -144,6 +144,8 @@ points! {
     StopAheadOfDisk = "a server is asked to stop while it is ahead of its disk",
     KilledAheadOfDisk = "a server is killed or loses power while it is ahead of its disk",
     WritesAbandoned = "a client abandons a connection with unanswered writes, and its server does not notice",
+    RunDrained = "a periodic run ends after its replica has begun to shut down",
+    InstanceLeftInDrain = "a stopping replica has left its registry, and still accepts requests",
 }
 
 impl CoveragePoint {
@@ -173,6 +175,8 @@ impl CoveragePoint {
                 | Self::ItemRetried
                 | Self::ItemConsumed
                 | Self::RunRepeated
+                | Self::RunDrained
+                | Self::InstanceLeftInDrain
                 | Self::HungHostLosesSession
                 | Self::UploadDrained
                 | Self::ShardSavedInStopOfAll

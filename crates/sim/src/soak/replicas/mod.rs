@@ -4,7 +4,8 @@
 //! happens, so each step must meet tight demands. In the others, random faults hit during the founding and the steps.
 //!
 //! In some worlds, each replica runs a *whole service* in a `ServiceHandle`, with shards, a job and requests. Every fifth
-//! seed adds [more work and a further step](setup::Extra), and two in five add [a consumer and a periodic job](supervised).
+//! seed adds [more work and a further step](setup::Extra), and two in five add [a consumer and a periodic job](supervised), and a
+//! [registry].
 //!
 //! On request, a world has [remote workers](workers) instead, which must keep their locks.
 
@@ -16,6 +17,7 @@ mod foundings;
 mod handlers;
 mod operator;
 mod program;
+mod registry;
 mod replica;
 mod requests;
 mod service;

@@ -1,10 +1,11 @@
 //! The requests of a whole service. None may fail during a planned change.
 
+use std::sync::OnceLock;
 use std::time::Duration;
 
-use quorate::Node;
-use quorate::recipes::{Route, Router};
+use quorate::recipes::{Route, Router, Shard};
 use quorate::service::{BoxError, ServiceHandle};
+use quorate::{Node, Zxid};
 
 use super::draws::{millis, seconds};
 use super::service::Service;
@@ -31,7 +32,7 @@ pub(super) async fn send(service: &Service, index: usize, handle: &ServiceHandle
         }
         if until.is_some_and(|until| world.now() <= until) {
             let open = Open::new(service, index);
-            let answer = answer(handle.clone(), rng.next_u64(), millis(rng.below(800)));
+            let answer = answer(service.clone(), handle.clone(), rng.next_u64(), millis(rng.below(800)));
             tokio::spawn(async move { open.end(answer.await) });
         }
     }
@@ -39,6 +40,7 @@ pub(super) async fn send(service: &Service, index: usize, handle: &ServiceHandle
 
 /// Works for `duration`, and then writes.
 fn answer(
+    service: Service,
     handle: ServiceHandle<Router>,
     key: u64,
     duration: Duration,
@@ -49,11 +51,25 @@ fn answer(
         let client = handle.client()?;
         tokio::time::sleep(duration).await;
         match route {
-            Route::Mine(shard) => drop(shard.write(|multi| multi.put("/request", "")).await?),
+            Route::Mine(shard) => {
+                check_state(&service, &shard);
+                shard.write(|multi| multi.put("/request", "")).await?;
+            }
             Route::There(_) => drop(client.put("/request", "").await?),
             _ => return Err("its shard has no owner".into()),
         }
         Ok(())
+    }
+}
+
+/// Fails the world if the state of `shard` is from a different period of ownership.
+pub(super) fn check_state(service: &Service, shard: &Shard) {
+    let token = *shard.state::<OnceLock<Zxid>>().get_or_init(|| shard.token());
+    if token != shard.token() {
+        service.violated(
+            "ShardStateIsOwn",
+            &format!("the owner {} has the state of the owner {token}", shard.token()),
+        );
     }
 }
 

@@ -89,7 +89,7 @@ pub(super) enum Extra {
     Handlers,
     /// A whole service gets uploads through `drain_layer`. At the end, all replicas stop together and save their shards.
     Drains,
-    /// A whole service has a consumer and a periodic job.
+    /// A whole service has a consumer, a periodic job and a registry.
     SupervisedWork,
 }
 

@@ -7,11 +7,11 @@ use super::draws::{seconds, up_to};
 use super::service::{RunStage, Service, State};
 use crate::CoveragePoint;
 
-pub(super) fn start(service: &Service, session: &SessionScope) -> Result<(), BoxError> {
+pub(super) fn start(service: &Service, index: usize, session: &SessionScope) -> Result<(), BoxError> {
     let (queue, for_items, for_runs) =
         (Queue::new(session.client(), "/queue")?, service.clone(), service.clone());
     session.consume(queue.clone(), move |item| handle(for_items.clone(), item));
-    let work = move |run| produce(for_runs.clone(), queue.clone(), run);
+    let work = move |run| watch_drain(for_runs.clone(), index, queue.clone(), run);
     session.lead(Leadership::new(session.client(), "/periodic")?, move |term| {
         term.every(seconds(2), work.clone())
     });
@@ -31,15 +31,49 @@ pub(super) async fn demand_progress(service: &Service) {
     }
 }
 
-async fn produce(service: Service, queue: Queue, run: Run) -> Result<(), BoxError> {
+/// A run that is short enough for a drain. During a planned change, it fails the world if it is dropped before its end.
+struct ShortRun<'a> {
+    service: &'a Service,
+    has_ended: bool,
+}
+
+impl Drop for ShortRun<'_> {
+    fn drop(&mut self) {
+        if !self.has_ended && self.service.lock().requests_must_succeed {
+            violated(self.service, "DrainMovesWork", "a planned change cancels a short run");
+        }
+    }
+}
+
+/// Calls [`produce`], and checks how the run meets the shutdown of its replica. Some runs outlast any drain.
+async fn watch_drain(service: Service, index: usize, queue: Queue, run: Run) -> Result<(), BoxError> {
+    let is_stopping = || service.with(index, |replica| replica.process.signalled_at.is_some());
+    if is_stopping() {
+        violated(&service, "DrainMovesWork", &format!("replica {index} begins a run after its signal"));
+    }
+    if service.world.fork_rng().chance(1, 12) {
+        service.world.count_fault("slow_run");
+        service.world.sleep(seconds(12)).await;
+        return produce(&service, queue, run).await;
+    }
+    let mut short = ShortRun { service: &service, has_ended: false };
+    let ended = produce(&service, queue, run).await;
+    short.has_ended = true;
+    if is_stopping() {
+        service.world.inner().coverage.sometimes(CoveragePoint::RunDrained);
+    }
+    ended
+}
+
+async fn produce(service: &Service, queue: Queue, run: Run) -> Result<(), BoxError> {
     let due = run.due();
     let last = service.lock().last_run;
     match last {
         Some(last) if last >= (due, RunStage::Completed) => {
-            violated(&service, "ScheduleIsKept", &format!("the completed run of {due:?} starts again"));
+            violated(service, "ScheduleIsKept", &format!("the completed run of {due:?} starts again"));
         }
         Some((earlier, RunStage::Begun)) if earlier < due => {
-            violated(&service, "ScheduleIsKept", &format!("the incomplete run of {earlier:?} is skipped"));
+            violated(service, "ScheduleIsKept", &format!("the incomplete run of {earlier:?} is skipped"));
         }
         Some((same, _)) if same == due => {
             service.world.inner().coverage.sometimes(CoveragePoint::RunRepeated)
@@ -51,7 +85,7 @@ async fn produce(service: Service, queue: Queue, run: Run) -> Result<(), BoxErro
         *last_run = Some((due, stage)).max(*last_run);
     };
     reach(RunStage::Begun);
-    work(&service, "run_fails").await?;
+    work(service, "run_fails").await?;
     let number = service.items.new_item();
     queue.put(number.to_be_bytes()).await?;
     service.items.put(number);

@@ -18,7 +18,7 @@ use super::super::draws::{millis, seconds, up_to};
 use super::super::replica::{Flaw, Order, Replica};
 use super::super::service::SHARDS;
 use super::super::setup::Extra;
-use super::super::{requests, supervised};
+use super::super::{registry, requests, supervised};
 use super::Program;
 use crate::CoveragePoint;
 use crate::checks::Asked;
@@ -86,7 +86,8 @@ impl Program {
             Ok(())
         });
         if self.service.setup.extra == Some(Extra::SupervisedWork) {
-            supervised::start(&self.service, &session)?;
+            supervised::start(&self.service, self.index, &session)?;
+            registry::start(&self.service, self.index, &session)?;
         }
         let asked: Vec<_> = self.service.holders.iter().map(|holders| holders.ask()).collect();
         let (program, scope, for_job) =
@@ -112,6 +113,7 @@ impl Program {
     /// Holds a shard until it moves. In a stop of all replicas, saves it then.
     async fn own(&self, shard: Shard, asked: Asked) -> Result<(), BoxError> {
         let (world, number) = (&self.service.world, shard.number());
+        requests::check_state(&self.service, &shard);
         let mut holding = pin!(self.hold(number, asked, shard.token()));
         if self.service.setup.extra != Some(Extra::Drains) {
             holding.await;
