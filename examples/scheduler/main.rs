@@ -7,9 +7,10 @@
 //! ```
 //!
 //! Behind a load balancer, set `DRAIN_SECONDS`. `LISTEN` is the address to bind, if that is not the first argument.
-//! If the address changes between starts, set `DATA_DIR`.
+//! If the address changes between starts, set `DATA_DIR`. Once the ensemble exists, set `MAY_FOUND=false` to disable bootstrapping.
 
 mod app;
+mod forward;
 mod service;
 
 use std::sync::Arc;
@@ -31,6 +32,9 @@ async fn main() -> Result<(), quorate::service::BoxError> {
         address,
         seeds: arguments.collect(),
         secret: std::fs::read("secret").map_err(|error| format!("the file `secret`: {error}"))?,
+        may_found: std::env::var("MAY_FOUND")
+            .map_or(Ok(true), |text| text.parse())
+            .map_err(|_| "MAY_FOUND must be `true` or `false`")?,
         drain_pause: Duration::from_secs(std::env::var("DRAIN_SECONDS").map_or(Ok(0), |text| text.parse())?),
         connect: |address| Box::pin(async { Ok(Box::new(TcpStream::connect(address).await?) as _) }),
         runner: Arc::new(|name, job| println!("job {name}: {}", job.escape_ascii())),

@@ -10,8 +10,8 @@ from http.client import HTTPConnection, HTTPException
 class ConnectionPool:
     """As behind a Service of Kubernetes, only a new connection asks `choose` for an address."""
 
-    def __init__(self, choose: Callable[[], str]) -> None:
-        self.choose = choose
+    def __init__(self, choose: Callable[[], str], timeout: float = 10) -> None:
+        self.choose, self.timeout = choose, timeout
         self.idle: deque[HTTPConnection] = deque()
         self.opened = 0
 
@@ -36,4 +36,4 @@ class ConnectionPool:
                 connection.close()
             return connection
         self.opened += 1
-        return HTTPConnection(self.choose(), timeout=10)
+        return HTTPConnection(self.choose(), timeout=self.timeout)
