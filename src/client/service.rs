@@ -17,6 +17,24 @@ pub(crate) trait Service: Send + Sync {
 
 pub(crate) type RunPermit = Box<dyn Send + Sync>;
 
+#[cfg(feature = "tokio-no-provider")]
+tokio::task_local! {
+    static IN_RUN: ();
+}
+
+/// Marks `work` as a periodic run, which can still reach its service while that refuses requests.
+pub(crate) fn as_run<F: Future>(work: F) -> impl Future<Output = F::Output> {
+    #[cfg(feature = "tokio-no-provider")]
+    let work = IN_RUN.scope((), work);
+    work
+}
+
+/// Returns whether the caller is inside [`as_run`].
+#[cfg(feature = "tokio-no-provider")]
+pub(crate) fn is_in_run() -> bool {
+    IN_RUN.try_with(|()| ()).is_ok()
+}
+
 impl Client {
     /// Marks this as the session of a service.
     #[cfg(feature = "tokio-no-provider")]

@@ -7,11 +7,12 @@ use std::time::Duration;
 use futures::FutureExt as _;
 use futures::future::{join, try_join};
 use parking_lot::Mutex;
-use quorate::SessionId;
 use quorate::recipes::{Leadership, RecipeError, Registration, Registry, Run};
 use quorate::service::{BoxError, ServiceHandle, SessionScope};
+use quorate::{Server, SessionId};
 use quorate_sim::World;
 use tokio::time::sleep;
+use tokio_util::sync::CancellationToken;
 use tracing::Level;
 
 use super::support::{App, Log, check, seconds, start_with, until};
@@ -146,5 +147,41 @@ fn instance_leaves_its_registry_before_requests_are_refused_and_a_plain_registra
         assert!(app.service.current().is_ok());
         assert_eq!((&mut ended).now_or_never(), None);
         assert!(matches!(ended.await, Err(RecipeError::NoClient(_))));
+    });
+}
+
+#[test]
+fn run_in_the_drain_still_reaches_the_service_and_the_result_of_set_up() {
+    check(0..1, async |world: World| {
+        let (service, signal) = (ServiceHandle::<u32>::new(), CancellationToken::new());
+        let reached = Arc::new(Mutex::new(Vec::new()));
+        let shared = (service.clone(), signal.clone(), Arc::clone(&reached));
+        let host = world.host("app-0.app", move |_| {
+            let (service, signal, reached) = shared.clone();
+            let in_run = service.clone();
+            let work = move |_: Run| {
+                let (service, reached) = (in_run.clone(), Arc::clone(&reached));
+                async move {
+                    sleep(seconds(4)).await;
+                    reached.lock().push(*service.current()?);
+                    Ok(service.client()?.put("/result", "").await.map(drop)?)
+                }
+            };
+            let set_up = move |session: SessionScope| {
+                let work = work.clone();
+                session.lead(Leadership::new(session.client(), "/job").unwrap(), move |term| {
+                    term.every(HOUR, work.clone())
+                });
+                ready(Ok(7))
+            };
+            let builder = Server::builder("data").address("app-0.app:7100").seeds(["app:7100"]);
+            async move { service.run(builder.voters(1).secret([7; 32]), signal.cancelled(), set_up).await }
+        });
+        world.sleep(seconds(1)).await;
+        signal.cancel();
+        world.sleep(seconds(1)).await;
+        assert!(service.current().is_err());
+        host.exited().await;
+        assert_eq!(*reached.lock(), [7]);
     });
 }
