@@ -4,7 +4,7 @@
 //! period itself and the values that a router has returned keep the state alive. Their clones do not.
 
 use std::any::Any;
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 
 use parking_lot::Mutex;
 
@@ -15,7 +15,8 @@ type Values = Mutex<Vec<Arc<dyn Any + Send + Sync>>>;
 #[derive(Debug)]
 pub(super) enum States {
     Strong(Arc<Values>),
-    Weak(Weak<Values>),
+    /// With the values that this reference uses once those of the period have been freed.
+    Weak(Weak<Values>, OnceLock<Arc<Values>>),
 }
 
 impl States {
@@ -46,20 +47,22 @@ impl States {
         })
     }
 
-    /// Returns an empty set if the values have been freed.
     fn values(&self) -> Arc<Values> {
         match self {
             Self::Strong(values) => Arc::clone(values),
-            Self::Weak(values) => values.upgrade().unwrap_or_default(),
+            Self::Weak(values, own) => {
+                values.upgrade().unwrap_or_else(|| Arc::clone(own.get_or_init(Arc::default)))
+            }
         }
     }
 }
 
 impl Clone for States {
     fn clone(&self) -> Self {
-        match self {
-            Self::Strong(values) => Self::Weak(Arc::downgrade(values)),
-            Self::Weak(values) => Self::Weak(Weak::clone(values)),
-        }
+        let values = match self {
+            Self::Strong(values) => Arc::downgrade(values),
+            Self::Weak(values, _) => Weak::clone(values),
+        };
+        Self::Weak(values, OnceLock::new())
     }
 }

@@ -72,9 +72,10 @@ fn shard_that_returns_has_a_new_state_and_a_late_request_has_the_old_one() {
         assert_eq!(add_one(&home.request(&world).await), 1);
         assert_eq!(add_one(&late), 4);
 
-        let old = Arc::downgrade(&late.state::<Own>());
+        let (old, clone) = (Arc::downgrade(&late.state::<Own>()), late.clone());
         drop(late);
         assert_eq!(old.strong_count(), 0);
+        assert_eq!([add_one(&clone), add_one(&clone)], [1, 2]);
     });
 }
 
