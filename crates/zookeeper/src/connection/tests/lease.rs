@@ -98,9 +98,14 @@ fn held_answers_are_sent_when_the_connection_ends() {
 }
 
 #[test]
-fn client_that_allows_read_only_mode_is_always_answered() {
+fn client_that_allows_read_only_mode_gets_heartbeats_but_never_waits_for_them() {
     let mut host = Host::new(ConnectionOptions::default());
     host.feed(&frame_of(&ConnectRequest { read_only: Some(true), ..connect_request() }));
     host.sent.clear();
-    assert_eq!((call(&mut host, 60_000, 1), xids(&host)), (None, vec![1]));
+    let heartbeat = call(&mut host, 60_000, 1).unwrap();
+    assert_eq!((call(&mut host, 70_000, 2), xids(&host)), (None, vec![1, 2]));
+
+    // The response to the heartbeat is not for the client.
+    answer(&mut host, 70_010, heartbeat);
+    assert_eq!(xids(&host), [1, 2]);
 }
