@@ -1,4 +1,5 @@
-//! Reads a keytab: the version 0x0502, and then entries with their lengths. A negative length marks a deleted entry.
+//! Reads a keytab: the version 0x0502, and then entries with their lengths. A negative length marks a deleted entry. As in MIT's
+//! library, a length of zero marks the end, and whatever follows it is ignored.
 
 use bytes::Buf as _;
 use thiserror::Error;
@@ -34,14 +35,17 @@ fn entries(keytab: &[u8]) -> Option<Vec<(Principal, Key)>> {
     let (mut rest, mut keys) = (keytab.strip_prefix(&[5, 2])?, Vec::new());
     while !rest.is_empty() {
         let len = rest.try_get_i32().ok()?;
+        if len == 0 {
+            break;
+        }
         let mut entry = rest.split_off(..len.unsigned_abs() as usize)?;
         if len > 0 {
-            let (count, realm) = (entry.try_get_u16().ok()?, text(&mut entry)?);
-            let names = (0..count).map(|_| text(&mut entry)).collect::<Option<_>>()?;
+            let (count, realm) = (entry.try_get_u16().ok()?, counted(&mut entry)?);
+            let names: Vec<_> = (0..count).map(|_| counted(&mut entry)).collect::<Option<_>>()?;
             // The type of the name, a time, and the version of the key.
             entry.split_off(..9)?;
             let key = Key::new(entry.try_get_u16().ok()?.into(), counted(&mut entry)?);
-            keys.extend(key.map(|key| (Principal { names, realm }, key)));
+            keys.extend(principal(&names, realm).zip(key));
         }
     }
     Some(keys)
@@ -52,6 +56,11 @@ fn counted<'a>(input: &mut &'a [u8]) -> Option<&'a [u8]> {
     input.split_off(..usize::from(len))
 }
 
-fn text(input: &mut &[u8]) -> Option<String> {
-    String::from_utf8(counted(input)?.to_vec()).ok()
+/// Returns `None` for a name that is not UTF-8. No configuration can name such a principal, so its entry is skipped.
+fn principal(names: &[&[u8]], realm: &[u8]) -> Option<Principal> {
+    let text = |bytes: &[u8]| String::from_utf8(bytes.to_vec()).ok();
+    Some(Principal {
+        names: names.iter().map(|name| text(name)).collect::<Option<_>>()?,
+        realm: text(realm)?,
+    })
 }

@@ -147,3 +147,21 @@ fn cut_tokens_and_keytabs_are_refused() {
         KeytabError::NoKey(vec!["zookeeper/zk@HERE".to_owned()])
     );
 }
+
+#[test]
+fn keytab_ends_at_a_length_of_zero() {
+    let with_remains = [&keytab()[..], &[0; 4], b"\0\0\0\x40the start of an entry"].concat();
+    assert!(log_in(&Kerberos::new(&with_remains, "zookeeper/zk").unwrap(), &GOOD.token(), 2).is_ok());
+
+    let behind_the_end = [&b"\x05\x02\0\0\0\0"[..], &keytab()[2..]].concat();
+    assert_eq!(Kerberos::new(&behind_the_end, "*").unwrap_err(), KeytabError::NoKey(Vec::new()));
+}
+
+#[test]
+fn entry_whose_name_is_not_utf8_is_skipped() {
+    for name in [&b"\0\x01\0\x04HERE\0\x04j\xf6rg"[..], b"\0\x01\0\x04K\xd6LN\0\x03ann"] {
+        let entry = [name, &[0; 9], b"\0\x12\0\x20", &[3; 32]].concat();
+        let keytab = [&b"\x05\x02"[..], &(entry.len() as u32).to_be_bytes(), &entry, &keytab()[2..]].concat();
+        assert!(log_in(&Kerberos::new(&keytab, "zookeeper/zk").unwrap(), &GOOD.token(), 2).is_ok());
+    }
+}
