@@ -406,13 +406,18 @@ impl Protocol {
         self.election.start_after(now, self.founding.candidate(&view), pause);
     }
 
+    /// Returns whether this learner has gained or lost its vote, and its role does not show that yet.
+    #[inline]
+    pub(crate) fn is_role_outdated(&self) -> bool {
+        matches!(self.own.role, Role::Following | Role::Observing) && self.own.role != self.learner_role()
+    }
+
     /// Updates the role of a learner that has gained or lost its vote.
     pub(crate) fn update_role(&mut self, now: Time, notices: &mut Notices) {
-        let role = self.learner_role();
-        if matches!(self.own.role, Role::Following | Role::Observing) && self.own.role != role {
+        if self.is_role_outdated() {
             self.set_role(
                 now,
-                role,
+                self.learner_role(),
                 self.zab.leader(),
                 "it was promoted to voter or demoted to observer",
                 notices,

@@ -2,6 +2,7 @@
 
 mod backlogs;
 mod chroots;
+mod demotion;
 mod deployments;
 mod dials;
 mod ended_sessions;
