@@ -48,16 +48,18 @@ pub enum EnsembleProblem {
         /// The server with the largest zxid, among this one and `servers`.
         newest: ServerId,
     },
-    /// There is no leader, and voters that once had data have started as new servers.
+    /// There is no leader, and voters that have joined the ensemble before report no data. They have started as new servers, unless
+    /// their first synchronisation never completed, or a slow transport has delayed a vote from before it.
     #[error(
-        "there is no leader, and {} previously had data but restarted empty. A wiped voter does not count towards a quorum until a \
-         leader has resynchronised it. Start the other voters; if they are permanently lost, recover the ensemble from the one server \
-         with the newest data (see docs/operating/lost-data.md)",
+        "there is no leader, and {} joined this ensemble earlier but reported having no data. If such a voter has kept its data \
+         directory, its first synchronisation failed or its messages are delayed, so check the network and the transport. If it was \
+         wiped, it does not count towards a quorum until a leader has resynchronised it. In that case start the other voters; if they \
+         are permanently lost, recover the ensemble from the one server with the newest data (see docs/operating/lost-data.md)",
         Servers(.servers)
     )]
     #[non_exhaustive]
     Emptied {
-        /// The voters that have started as new.
+        /// The voters without data.
         servers: Vec<ServerId>,
     },
     /// The servers have different states, and no quorum agrees. They continue, but take no snapshots. Only the leader reports this.
@@ -229,9 +231,9 @@ pub enum EnsembleProblem {
     },
     /// This server could not lead, and sat out while another one took over. It reports that until it has served for a minute.
     #[error(
-        "server {server} could not lead, and another server has taken over: {cause}. Check the disk of the failed leader, and whether \
-         its network drops large packets, as it does with an MTU mismatch. If its log warns that a step took longer than the sync \
-         timeout, lower `maxRequestWork` instead"
+        "server {server} could not lead, and another server has taken over: {cause}. Possible causes are a slow disk, a network that \
+         drops large packets (an MTU mismatch), and a custom transport that is too slow, such as one that awaits a response for each \
+         frame. If the server's log warns that a step took longer than the sync timeout, lower `maxRequestWork`"
     )]
     #[non_exhaustive]
     CannotLead {
@@ -242,9 +244,9 @@ pub enum EnsembleProblem {
     },
     /// Heartbeats pass between this server and another, but requests or entries do not.
     #[error(
-        "large frames from server {from} do not reach server {to}, although small ones do. A server cannot serve clients while its \
-         link to the leader has this fault. Check the MTU on both servers and on the network between them, and any limit on message \
-         size"
+        "large frames from server {from} do not reach server {to} in time, although small ones do. A server cannot serve clients \
+         while its link to the leader has this fault. Check the MTU on both servers and on the network between them, and any limit on \
+         message size. With a custom transport, check that it does not await a response for each frame"
     )]
     #[non_exhaustive]
     LargeFramesLost {
@@ -255,8 +257,9 @@ pub enum EnsembleProblem {
     },
     /// Two members run, but do not reach each other. Only the leader reports this, for one link at a time.
     #[error(
-        "the link between server {server} and server {other} is down, although both servers are running. While one of them is the \
-         leader, the other cannot serve clients. Check their addresses, firewalls, routes and MTU"
+        "the link between server {server} and server {other} is down or too slow, although both servers are running. While one of \
+         them is the leader, the other cannot serve clients. Check their addresses, firewalls, routes and MTU, and that a custom \
+         transport does not await a response for each frame"
     )]
     #[non_exhaustive]
     LinkBroken {
@@ -268,8 +271,8 @@ pub enum EnsembleProblem {
     /// The leader's links delay every write, and a follower's would not. Only the leader reports this.
     #[error(
         "the leader, server {leader}, has much slower or lossier links than server {faster}, which delays every write. Check the \
-         leader's network and CPU. To transfer leadership, restart the leader or set leaderGivesWay=true (the default for embedded \
-         servers)"
+         leader's network and CPU, and that a custom transport does not await a response for each frame. To transfer leadership, \
+         restart the leader or set leaderGivesWay=true (the default for embedded servers)"
     )]
     #[non_exhaustive]
     SlowLeader {

@@ -35,7 +35,7 @@ pub(crate) enum NotServing {
     #[error(
         "there is no leader, or this server cannot join it; the logs of the other voters may say why. If they were restored from \
          volume snapshots or copied files, see \"Files were copied\" in docs/operating/lost-data.md. Otherwise check their network \
-         and their disks"
+         and their disks, and that a custom transport does not await a response for each frame"
     )]
     AttemptsFail,
     /// There is no leader, and the data of other servers is in the way.
