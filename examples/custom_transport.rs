@@ -1,5 +1,7 @@
 //! A custom transport: the servers are connected by standard-library queues that deliberately lose, duplicate and delay frames.
 //! The example checks the transport with the conformance suite, then runs a quorum over it.
+//!
+//! If your network has only requests and responses, such as unary gRPC or HTTP, start from `custom_transport/requests.rs` instead.
 
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
