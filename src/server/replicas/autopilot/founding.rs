@@ -20,8 +20,10 @@
 //! # Founders that vanish
 //!
 //! After some patience, a founder also withdraws if most founders answer and enough replicas are present for a new founding. A
-//! promise that was taken back is never kept later. So the missing founders, even if they are members, can never serve. They stop
-//! when they learn that, and the others ignore them.
+//! promise that was taken back is never kept later. Once half of the founders or more have taken theirs back, the founding is
+//! [abandoned](is_abandoned): the missing founders can never form a quorum, even if they are members. They stop when they learn that,
+//! and the others ignore them. If fewer have given up, such as one of three, the rest can still serve, and rule 1 applies to those
+//! that gave up.
 
 use std::collections::{BTreeMap, BTreeSet};
 
