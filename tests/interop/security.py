@@ -225,6 +225,14 @@ def check_tls():
         report = sh(f"! {OPTIONS.program} check {server.config}")
         assert "password is wrong" in report and "hunter" not in report, report
 
+    # Java ignores the certificates in a PKCS12 file unless keytool has marked them as trusted.
+    sh("openssl pkcs12 -export -nokeys -in ca.crt -passout pass:hunter2 -out ca.p12")
+    for trusted, is_marked in [("ca.pfx", True), ("ca.p12", False)]:
+        with serving(unified + settings("own.p12", trusted)) as server:
+            assert answers(server.client, "own.crt"), trusted
+            for text in [Path(server.log).read_text(), sh(f"{OPTIONS.program} check {server.config}")]:
+                assert ("not marked as trusted" not in text) == is_marked, text
+
     separate = f"ssl.keyStore.keyLocation={Path('encrypted.key').resolve()}\nadmin.forceHttps=true\nadmin.needClientAuth=true\n"
     with serving(unified + settings("own.crt", "ca.crt") + separate) as server:
         for name, reason in [("expired", "has expired"), ("untrusted", "no trusted authority"), ("altered", "was altered")]:

@@ -7,6 +7,7 @@ use std::fmt::Display;
 use std::net::Ipv4Addr;
 use std::path::Path;
 use std::process::ExitCode;
+use std::time::Duration;
 
 use jiff::Timestamp;
 use quorate::hooks::try_handshake;
@@ -17,9 +18,12 @@ use crate::config::{ClientTlsSettings, Parsed, ServerPlan, ServerSettings, Store
 use crate::console;
 use crate::error::RunError;
 use crate::run::check_own_name;
-use crate::security::stores::{Pem, read_authorities};
+use crate::security::stores::{Pem, read_authorities, unmarked_authorities};
 use crate::security::{login, trial};
 use crate::setup::{self, Setup};
+
+/// A session timeout that many clients ask for. It is kazoo's default.
+const COMMON_SESSION_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// What was found, as lines.
 #[derive(Default)]
@@ -99,6 +103,7 @@ impl Report {
     async fn check_all(&mut self, Parsed { mut settings, problems, warnings }: Parsed) {
         problems.iter().for_each(|problem| self.problem(problem));
         warnings.iter().for_each(|warning| self.note(warning));
+        self.check_timing(&settings);
         let logins = login::read(&settings.login, |text| self.note(text));
         let logins = self.check(logins);
         if let Some(logins) = &logins {
@@ -111,6 +116,7 @@ impl Report {
                 backups.dir.display()
             ));
         }
+        unmarked_authorities(&settings).iter().for_each(|text| self.note(text));
         let mut hosts = Vec::new();
         if let Some(tls) = &settings.tls.clients {
             hosts = self.check_port(tls).await;
@@ -141,6 +147,21 @@ impl Report {
             self.check_data(&settings);
         }
         self.summary = logins.map(|logins| summary::lines(&settings, &logins, &hosts)).unwrap_or_default();
+    }
+
+    /// Notes if a leader is replaced too slowly for common sessions, by the rule in `docs/operating/sizing.md`.
+    fn check_timing(&mut self, settings: &ServerSettings) {
+        let timing = &settings.timing;
+        let election = timing.tick.saturating_mul(timing.sync_limit);
+        let safe = election.saturating_mul(4);
+        let granted = COMMON_SESSION_TIMEOUT.max(timing.session_min).min(timing.session_max);
+        if settings.ensemble.servers.len() > 1 && granted < safe {
+            self.note(format!(
+                "a silent leader is replaced only after {election:?} (tickTime × syncLimit), so clients whose session timeout is below \
+                 {safe:?} can lose their locks when the leader's machine fails; on one network, write tickTime=500, syncLimit=5, \
+                 initLimit=40 and maxSessionTimeout=40000 (see docs/operating/sizing.md)"
+            ));
+        }
     }
 
     /// Runs the handshake between servers, with this server's stores on both sides.

@@ -3,9 +3,12 @@
 use crate::config::{ClientAuth, PeerSecurity, ServerSettings};
 use crate::security::login::Logins;
 
-/// Returns one sentence for each protection. `hosts` are the names in the certificate for clients.
+/// Returns one sentence for the optional features, and one for each protection. `hosts` are the names in the certificate for clients.
 pub(super) fn lines(settings: &ServerSettings, logins: &Logins, hosts: &[String]) -> Vec<String> {
-    let mut lines = vec![login(settings, logins), acls(settings)];
+    let mut lines = Vec::from_iter(
+        settings.enabled_features().map(|keys| format!("these optional settings are on: {keys}")),
+    );
+    lines.extend([login(settings, logins), acls(settings)]);
     let certificates = match settings.tls.clients.as_ref().map(|tls| tls.client_auth) {
         Some(ClientAuth::Need) => "clients need a certificate",
         Some(ClientAuth::Want) => "clients may present a certificate",

@@ -33,6 +33,11 @@ impl Rules {
         Ok(Self(rules))
     }
 
+    /// Returns whether one of the rules is `DEFAULT`.
+    pub(crate) fn has_default(&self) -> bool {
+        self.0.iter().any(|rule| matches!(rule, Rule::Default))
+    }
+
     /// Returns the short name of a principal. `name` has its realm, and then its parts. Returns `None` if no rule applies, or
     /// if the result is no simple name.
     #[cfg_attr(

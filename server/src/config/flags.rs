@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use super::java::JavaFlags;
-use super::keys::{KeyCheck, check_unused, is_property};
+use super::java::{Flag, JavaFlags};
+use super::keys::{KeyCheck, check_unused, example, is_property, is_read};
 use super::login::JAAS;
-use super::properties::parse_flag;
+use super::properties::{parse_flag, printable};
 use super::settings::{MAX_SETTINGS, Settings};
 use super::{Entry, Problem};
 
@@ -27,6 +27,24 @@ const FOREIGN: [&str; 9] = [
 
 /// The settings that ZooKeeper reads only from its file, and that open something. A flag for them is reported.
 const OPENING_IN_THE_FILE: [&str; 2] = ["quorumListenOnAllIPs", "reconfigEnabled"];
+
+/// The settings that ZooKeeper reads only from its file, but for which quorate accepts a flag. They open a port.
+const ALSO_AS_FLAGS: [&str; 1] = ["metricsProvider.className"];
+
+/// The properties with which the JVM itself refuses some clients of ZooKeeper, each with what happens here instead.
+const ENFORCED_BY_JAVA: [(&str, &str); 5] = [
+    ("com.sun.net.ssl.checkRevocation", "quorate accepts revoked certificates"),
+    ("java.security.manager", "quorate accepts connections that the security policy forbids"),
+    ("java.security.properties", "quorate accepts algorithms and certificates that this file disables"),
+    (
+        "jdk.tls.server.cipherSuites",
+        "quorate accepts other cipher suites too, unless you set ssl.ciphersuites",
+    ),
+    (
+        "jdk.tls.server.protocols",
+        "quorate accepts both TLS 1.2 and TLS 1.3, unless you set ssl.enabledProtocols",
+    ),
+];
 
 /// The settings that can remove a protection, unless their value is false.
 const RELAXING: [&str; 13] = [
@@ -64,6 +82,9 @@ pub(super) fn add(settings: &mut Settings, java: &JavaFlags) {
     java.problems.iter().for_each(|problem| settings.problem(problem.clone()));
     let (file, mut chosen) = (settings.file().clone(), BTreeMap::<&str, Entry>::new());
     for flag in java.flags.iter().rev() {
+        if let Some(text) = surprise(settings, flag) {
+            settings.warn_at(&flag.place, text);
+        }
         let Some(key) = key(&flag.name).filter(|key| !settings.has(key)) else { continue };
         let entry = Entry { key: key.to_owned(), value: flag.value.0.clone(), place: flag.place.clone() };
         let relaxes = has(&RELAXING, key) && parse_flag(&entry.value) != Some(false) && entry.value != "need";
@@ -102,6 +123,46 @@ pub(super) fn add(settings: &mut Settings, java: &JavaFlags) {
         chosen.entry(key).or_insert(entry);
     }
     chosen.into_values().for_each(|entry| settings.add(entry));
+}
+
+/// Returns a warning if a flag has no effect although its author probably expects one, or has an effect that it lacks in ZooKeeper.
+/// The warning omits the value, which may be a password.
+fn surprise(settings: &Settings, flag: &Flag) -> Option<String> {
+    let (name, file) = (printable(&flag.name), settings.file());
+    if let Some((_, instead)) = ENFORCED_BY_JAVA.iter().find(|(property, _)| *property == name) {
+        let is_off = parse_flag(&flag.value.0) == Some(false);
+        return (!is_off).then(|| format!("-D{name} has no effect: unlike ZooKeeper, {instead}"));
+    }
+    if name == JAAS && settings.value(JAAS).is_some_and(|own| own != flag.value.0) {
+        return Some(format!(
+            "-D{name} is overridden by {file}, whereas ZooKeeper reads only the flag, so different users may be able to log in; remove \
+             one of the two"
+        ));
+    }
+    if let Some(key) = key(&name) {
+        let is_ignored_by_zookeeper = key != name && has(&UNPREFIXED, key) || ALSO_AS_FLAGS.contains(&key);
+        return (is_ignored_by_zookeeper && !settings.has(key)).then(|| {
+            format!(
+                "-D{name} is applied, although ZooKeeper ignores it; to confirm it, move `{key}` into {file}"
+            )
+        });
+    }
+    let after_prefix = name.split_once('.').map(|(_, rest)| rest);
+    let meant =
+        [Some(&*name), after_prefix].into_iter().flatten().find(|key| is_property(key) && is_read(key));
+    if let Some(key) = meant.filter(|key| !settings.has(key)) {
+        let prefix = if has(&UNPREFIXED, key) { "" } else { "zookeeper." };
+        let fix = if OPENING_IN_THE_FILE.contains(&key) {
+            format!("write `{key}` into {file}")
+        } else {
+            format!("write -D{prefix}{key}, or write `{key}` into {file}")
+        };
+        return Some(format!("-D{name} has no effect, because it does not have the right prefix; {fix}"));
+    }
+    // Not a family such as `server.`, because `-Dserver.port` and `-Dzookeeper.server.principal` are for other programs.
+    let key = name.strip_prefix("zookeeper.").unwrap_or(&name);
+    (example(key).is_some() && !settings.has(key))
+        .then(|| format!("as in ZooKeeper, `{key}` has an effect only in {file}, and not as a flag"))
 }
 
 fn has(beginnings: &[&str], key: &str) -> bool {

@@ -153,3 +153,45 @@ fn refused_key_is_not_first_recommended() {
     let problems = problems("JVMFLAGS=-Dzookeeper.ssl.crl=$UNSET");
     assert!(problems.contains("does not support") && !problems.contains("=VALUE"), "{problems}");
 }
+
+#[test]
+fn flag_that_does_not_do_what_it_seems_to_causes_a_warning_without_its_value() {
+    let warnings = |lines, flag: &str| {
+        let parsed = parse(lines, &[("JVMFLAGS", flag)]);
+        parsed.warnings.iter().map(ToString::to_string).collect::<String>()
+    };
+    for (lines, name, expected) in [
+        ("", "keepClientsDuringElection", "write -Dzookeeper.keepClientsDuringElection, or"),
+        ("", "quorate.answerBeforeLocalSync", "write -Dzookeeper.answerBeforeLocalSync, or"),
+        ("", "ssl.keyStore.password", "write -Dzookeeper.ssl.keyStore.password, or"),
+        ("", "zk.jute.maxbuffer", "write -Djute.maxbuffer, or"),
+        ("", "reconfigEnabled", "prefix; write `reconfigEnabled` into zoo.cfg"),
+        ("", "zookeeper.tickTime", "has an effect only in zoo.cfg"),
+        ("", "zookeeper.java.security.auth.login.config", "although ZooKeeper ignores it"),
+        ("", "zookeeper.metricsProvider.className", "although ZooKeeper ignores it"),
+        (
+            "java.security.auth.login.config=/jaas",
+            "java.security.auth.login.config",
+            "ZooKeeper reads only the flag",
+        ),
+        ("", "com.sun.net.ssl.checkRevocation", "accepts revoked certificates"),
+        ("", "jdk.tls.server.protocols", "set ssl.enabledProtocols"),
+    ] {
+        let text = warnings(lines, &format!("-D{name}=hunter2"));
+        assert!(text.starts_with("JVMFLAGS:1: ") && text.contains(expected), "{name}: {text}");
+        assert!(!text.contains("hunter2"), "{text}");
+    }
+    for flag in [
+        "-Dzookeeper.keepClientsDuringElection=true",
+        "-Djute.maxbuffer=4096",
+        "-Dserver.port=80",
+        "-Dzookeeper.server.principal=zk",
+        "-Dzookeeper.sasl.client=false",
+        "-Dapp.dataDir=/app",
+        "-Dcom.sun.net.ssl.checkRevocation=false",
+    ] {
+        assert_eq!(warnings("", flag), "", "{flag}");
+    }
+    let ignored = parse("", &[("JVMFLAGS", "-DkeepClientsDuringElection=true")]);
+    assert!(ignored.problems.is_empty() && !ignored.settings.features.keeps_clients);
+}

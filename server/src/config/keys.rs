@@ -212,7 +212,10 @@ const WITHOUT_EFFECT: &[(&str, &str)] = &[
         "ssl.hostnameVerification",
         "as in ZooKeeper by default, host names in client certificates are not checked",
     ),
-    ("ssl.protocol", "ssl.enabledProtocols decides"),
+    (
+        "ssl.protocol",
+        "clients may use both TLS 1.2 and TLS 1.3 unless you set ssl.enabledProtocols, whereas ZooKeeper may accept only this version",
+    ),
     ("ssl.quorum.allowReverseDnsLookup", "addresses are never looked up"),
     ("ssl.quorum.ciphersuites", "TLS 1.3 is used, with all of its cipher suites"),
     ("ssl.quorum.clientHostnameVerification", "a peer's certificate must always be for that server"),
@@ -278,6 +281,11 @@ pub(super) fn is_property(key: &str) -> bool {
 /// Returns an example value for the key.
 pub(super) fn example(key: &str) -> Option<&'static str> {
     IMPLEMENTED.iter().find(|(name, _)| *name == key).map(|(_, example)| *example)
+}
+
+/// Returns whether the parser reads the key.
+pub(super) fn is_read(key: &str) -> bool {
+    IMPLEMENTED.iter().any(|(name, _)| covers(name, key))
 }
 
 /// Returns whether the key is read, or is known to have no effect.

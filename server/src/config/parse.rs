@@ -162,7 +162,13 @@ fn clients(settings: &mut Settings, servers: &BTreeMap<u64, EnsembleServer>) -> 
             settings.problem(Problem::at(host, "clientPort is not set", "add clientPort=2181"));
             None
         }
-        (None, _) => None,
+        (None, Some(host)) => {
+            let text = "clientPortAddress has no effect without clientPort: the client port is open at the address in this server's \
+                        `server.` line, or on all addresses if that line has only a port";
+            settings.warn(host, text);
+            None
+        }
+        (None, None) => None,
     };
     let secure = secure(settings);
     if plain.is_none() && secure.is_none() && !in_server_lines {

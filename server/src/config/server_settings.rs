@@ -38,6 +38,23 @@ pub(crate) struct ServerSettings {
     pub(crate) metrics: Option<HostPort>,
 }
 
+impl ServerSettings {
+    /// Returns the keys of the optional features that are on, separated by commas, or `None` if none is.
+    pub(crate) fn enabled_features(&self) -> Option<String> {
+        let switches = [
+            ("answerBeforeLocalSync", self.features.answers_before_local_sync),
+            ("audit.enable", self.features.audits),
+            ("extendedTypesEnabled", self.features.extended_types),
+            ("keepClientsDuringElection", self.features.keeps_clients),
+            ("leaderGivesWay", self.features.gives_way),
+            ("readonlymode.enabled", self.features.read_only_mode),
+            ("reconfigEnabled", self.ensemble.reconfig == Some(true)),
+        ];
+        let keys: Vec<_> = switches.into_iter().filter(|(_, is_on)| *is_on).map(|(key, _)| key).collect();
+        (!keys.is_empty()).then(|| keys.join(", "))
+    }
+}
+
 /// The tick, and the timeouts.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct TimingSettings {

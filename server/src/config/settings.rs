@@ -3,7 +3,7 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use super::properties::parse_flag;
-use super::{Entry, InvalidConfig, Problem, Properties, Warning, keys};
+use super::{Entry, InvalidConfig, Place, Problem, Properties, Warning, keys};
 
 /// How many settings a file may have.
 pub(super) const MAX_SETTINGS: usize = 4_096;
@@ -58,6 +58,11 @@ impl Settings {
         self.entries.contains_key(key)
     }
 
+    /// Returns the value of a setting, without marking it as used.
+    pub(super) fn value(&self, key: &str) -> Option<&str> {
+        self.entries.get(key).map(|entry| &*entry.value)
+    }
+
     /// Adds a setting that is not in the file.
     pub(super) fn add(&mut self, entry: Entry) {
         self.entries.insert(entry.key.clone(), entry);
@@ -85,7 +90,11 @@ impl Settings {
     }
 
     pub(super) fn warn(&mut self, entry: &Entry, text: impl Into<String>) {
-        self.warnings.push(Warning { place: Some(entry.place.clone()), text: text.into() });
+        self.warn_at(&entry.place, text);
+    }
+
+    pub(super) fn warn_at(&mut self, place: &Place, text: impl Into<String>) {
+        self.warnings.push(Warning { place: Some(place.clone()), text: text.into() });
     }
 
     /// Adds a warning about the file as a whole.

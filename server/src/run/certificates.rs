@@ -87,7 +87,7 @@ impl Certificates {
     }
 
     fn check_keytab(&mut self) {
-        let Some((Keytab { file, reload }, known)) = &mut self.keytab else { return };
+        let Some((Keytab { file, reload, .. }, known)) = &mut self.keytab else { return };
         let hash = hash_of([&*file]);
         match known.replace(hash) {
             Some(old) if old == hash => {}

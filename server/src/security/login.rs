@@ -1,9 +1,11 @@
 //! Turns the settings for log-ins, and their JAAS file, into the rules of the client ports.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use quorate_zookeeper::Access;
 
+use super::differences;
 use crate::config::jaas::{self, Options, Property};
 use crate::config::{LoginSettings, Properties};
 use crate::error::RunError;
@@ -33,11 +35,13 @@ pub(crate) struct Logins {
 /// The keytab of a server.
 pub(crate) struct Keytab {
     pub(crate) file: PathBuf,
+    /// The realms of the keys with which the server starts.
+    realms: BTreeSet<String>,
     /// Reads the file again. On error, the old keys stay in use.
     pub(crate) reload: Box<dyn Fn() -> Result<(), RunError> + Send>,
 }
 
-pub(crate) fn read(settings: &LoginSettings, warn: impl FnOnce(String)) -> Result<Logins, RunError> {
+pub(crate) fn read(settings: &LoginSettings, mut warn: impl FnMut(String)) -> Result<Logins, RunError> {
     let mut access = Access::default().with_digest_algorithm(settings.digest_algorithm);
     access = settings.superusers.iter().fold(access, Access::with_superuser);
     access = settings.required_schemes.iter().fold(access, Access::requiring);
@@ -78,6 +82,9 @@ pub(crate) fn read(settings: &LoginSettings, warn: impl FnOnce(String)) -> Resul
             )));
         }
     }
+    let names = users.iter().map(|(name, _)| *name).collect();
+    let realms = keytab.as_ref().map(|keytab| &keytab.realms);
+    differences::warnings(settings, &options, &names, realms).into_iter().for_each(warn);
     let access = users.iter().fold(access, |access, (name, password)| access.with_user(*name, *password));
     Ok(Logins { access, users: users.len(), keytab })
 }
@@ -94,8 +101,8 @@ fn with_kerberos(
         file: file.to_owned(),
         cause: error.to_string(),
     };
-    let mut service = Kerberos::new(&input::read(keytab, MAX_STORE_LEN)?, principal)
-        .map_err(|error| unusable(keytab, error))?;
+    let keys = input::read(keytab, MAX_STORE_LEN)?;
+    let mut service = Kerberos::new(&keys, principal).map_err(|error| unusable(keytab, error))?;
     if settings.removes_host {
         service = service.without_host();
     }
@@ -113,7 +120,23 @@ fn with_kerberos(
     let reload = move || {
         service.replace_keytab(&input::read(&file, MAX_STORE_LEN)?).map_err(|error| unusable(&file, error))
     };
-    Ok((access, Keytab { file: keytab.to_owned(), reload: Box::new(reload) }))
+    Ok((
+        access,
+        Keytab { file: keytab.to_owned(), realms: realms(&keys, principal), reload: Box::new(reload) },
+    ))
+}
+
+/// Returns the realms in which `principal` has a key.
+#[cfg(feature = "kerberos")]
+fn realms(keytab: &[u8], principal: &str) -> BTreeSet<String> {
+    use quorate_zookeeper::{Kerberos, KeytabError};
+    // No principal has this name, so the error lists all that the keytab has.
+    let Err(KeytabError::NoKey(owners)) = Kerberos::new(keytab, "@") else { return BTreeSet::new() };
+    let realm_if_used = |owner: &String| {
+        let (name, realm) = owner.rsplit_once('@')?;
+        ["*", name, owner].contains(&principal).then(|| realm.to_owned())
+    };
+    owners.iter().filter_map(realm_if_used).collect()
 }
 
 #[cfg(not(feature = "kerberos"))]

@@ -1,7 +1,9 @@
 //! Reads the files that the settings for TLS and for log-ins name.
 
 pub(crate) mod chain;
+mod differences;
 mod jks;
+mod krb5;
 pub(crate) mod login;
 pub(crate) mod stores;
 pub(crate) mod trial;
@@ -18,6 +20,8 @@ struct Content {
     chain: Vec<Vec<u8>>,
     /// The certificates that are trusted, if this is a trust store.
     others: Vec<Vec<u8>>,
+    /// Whether some of `others` lack the attribute without which Java ignores a certificate in PKCS12.
+    has_unmarked: bool,
 }
 
 impl Content {
@@ -27,6 +31,6 @@ impl Content {
         others.extend(keys.iter().filter_map(|(_, chain)| chain.first().cloned()));
         keys.sort_by_cached_key(|(_, chain)| !chain.first().is_some_and(|own| chain::is_valid_now(own)));
         let (key, chain) = keys.into_iter().next().unzip();
-        Self { key, key_label: None, chain: chain.unwrap_or_default(), others }
+        Self { key, key_label: None, chain: chain.unwrap_or_default(), others, has_unmarked: false }
     }
 }

@@ -1,5 +1,6 @@
 //! Reads key stores and trust stores of PEM, PKCS12 and JKS, and converts them to the PEM that the library takes.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 
 use base64::Engine as _;
@@ -13,7 +14,7 @@ use quorate_zookeeper::{ClientTls, ClientTlsConfig};
 
 use super::chain;
 use super::{Content, DAMAGED, WRONG_PASSWORD, jks};
-use crate::config::{ClientAuth, ClientTlsSettings, Properties, Store, Stores};
+use crate::config::{ClientAuth, ClientTlsSettings, Properties, ServerSettings, Store, Stores};
 use crate::error::RunError;
 use crate::input::{self, MAX_STORE_LEN};
 
@@ -82,6 +83,24 @@ pub(crate) fn read_authorities(store: &Store) -> Result<Bytes, RunError> {
     Ok(encode(CERTIFICATE, &trusted_certificates(store)?))
 }
 
+/// Returns a warning for each trust store in use that has certificates which quorate trusts and ZooKeeper ignores.
+pub(crate) fn unmarked_authorities(settings: &ServerSettings) -> BTreeSet<String> {
+    let ports = settings.tls.clients.iter().chain(&settings.admin.tls);
+    let verifying = ports.filter(|tls| tls.client_auth != ClientAuth::None).map(|tls| &tls.stores);
+    let stores = verifying.chain(&settings.tls.peers).filter_map(|stores| stores.trusted.as_ref());
+    let warning = |store: &Store| {
+        format!(
+            "{} has certificates that are not marked as trusted. quorate accepts the peers and clients that they have signed, whereas \
+             ZooKeeper ignores such certificates. Put the CA certificates that you trust into a PEM file, or add them with keytool",
+            store.name
+        )
+    };
+    stores
+        .filter(|store| read(store, &store.file).is_ok_and(|content| content.has_unmarked))
+        .map(warning)
+        .collect()
+}
+
 fn trusted_certificates(store: &Store) -> Result<Vec<Vec<u8>>, RunError> {
     let all = read(store, &store.file)?.others;
     if all.is_empty() { Err(unusable(&store.file, "it has no certificate")) } else { Ok(all) }
@@ -122,6 +141,7 @@ fn pkcs12(bytes: &[u8], password: &str) -> Result<Content, &'static str> {
         })
     };
     let mut store = open(Pkcs12ImportPolicy::Strict)?;
+    let marked = store.entries().count();
     // Only keytool marks certificates as trusted.
     if store.private_key_chain().is_none() {
         store = open(Pkcs12ImportPolicy::Raw)?;
@@ -137,7 +157,7 @@ fn pkcs12(bytes: &[u8], password: &str) -> Result<Content, &'static str> {
             _ => {}
         }
     }
-    Ok(Content::with_keys(keys, others))
+    Ok(Content { has_unmarked: store.entries().count() > marked, ..Content::with_keys(keys, others) })
 }
 
 /// Reads the blocks of PEM, however their lines are broken or indented.

@@ -1,0 +1,69 @@
+//! Warns of the ports and operations that a configuration opens in quorate, but keeps closed in ZooKeeper.
+//!
+//! `flags.rs` has such warnings for Java properties, and `security/differences.rs` for log-ins.
+
+use std::net::IpAddr;
+
+use super::{ClientAuth, Clients, EnsembleServer, Listen, ServerSettings, printable};
+
+/// Returns the warnings for the server with the line `own`, which opens the ports in `clients`.
+pub(super) fn warnings(
+    settings: &ServerSettings,
+    own: Option<&EnsembleServer>,
+    clients: &Clients,
+) -> impl Iterator<Item = String> {
+    [client_address(own, clients), admin_server(settings, clients), member_changes(settings)]
+        .into_iter()
+        .flatten()
+}
+
+/// In ZooKeeper, the client address in the server's own line overrides `clientPort`. Here it is the other way round.
+fn client_address(own: Option<&EnsembleServer>, clients: &Clients) -> Option<String> {
+    let listed = own?.line.client.as_ref()?.host.as_deref().filter(|host| !is_wildcard(host))?;
+    clients.plain.as_ref().filter(|plain| is_on_all_addresses(plain))?;
+    let listed = printable(listed);
+    Some(format!(
+        "clientPort opens the client port on all addresses, whereas ZooKeeper listens only at {listed}, the address in this server's \
+         `server.` line. Remove clientPort and clientPortAddress, or write clientPortAddress={listed}"
+    ))
+}
+
+/// The admin page shows the nodes that everyone may read. ZooKeeper shows data only to those who can connect as clients.
+fn admin_server(settings: &ServerSettings, clients: &Clients) -> Option<String> {
+    let (admin, address) = (&settings.admin, settings.admin.address.as_ref()?);
+    let needs_certificate = admin.tls.as_ref().is_some_and(|tls| tls.client_auth == ClientAuth::Need);
+    if needs_certificate || !admin.users.is_empty() || !settings.login.required_schemes.is_empty() {
+        return None;
+    }
+    let secure = clients.secure.iter().filter(|secure| secure.client_auth != ClientAuth::Need);
+    let mut without_certificate = clients.plain.iter().chain(secure.map(|secure| &secure.listen));
+    let is_as_open = |port: &Listen| {
+        address.is_loopback() || is_on_all_addresses(port) || port.host.as_ref() == Some(&address.host)
+    };
+    (!without_certificate.any(is_as_open)).then(|| {
+        format!(
+            "the admin server at {} shows the data of nodes without a log-in, even to callers that cannot connect as clients, whereas \
+             ZooKeeper's shows no data. Set admin.users",
+            printable(&address.to_string())
+        )
+    })
+}
+
+/// quorate's own clients need only the permission, which `skipACL` gives to all of them.
+fn member_changes(settings: &ServerSettings) -> Option<String> {
+    let is_open =
+        settings.login.skips_acls && settings.ensemble.reconfig.is_none() && !settings.ensemble.standalone;
+    is_open.then(|| {
+        "with skipACL=yes, every client that uses quorate's own protocol can change the membership, whereas ZooKeeper refuses that \
+         without reconfigEnabled=true. Write reconfigEnabled=false"
+            .to_owned()
+    })
+}
+
+fn is_on_all_addresses(port: &Listen) -> bool {
+    port.host.as_deref().is_none_or(is_wildcard)
+}
+
+fn is_wildcard(host: &str) -> bool {
+    host.trim_matches(['[', ']']).parse::<IpAddr>().is_ok_and(|address| address.is_unspecified())
+}

@@ -1,0 +1,97 @@
+//! Finds the default Kerberos realm that ZooKeeper would use. quorate needs it only to warn of different identities.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use crate::config::{Properties, Secret};
+use crate::input::{self, MAX_CONFIG_LEN};
+
+/// How many files are read at most, because a file may include itself.
+const MAX_FILES: usize = 64;
+
+/// Returns the path of `krb5.conf`. Java ignores the variable `KRB5_CONFIG`.
+pub(super) fn file(java: &BTreeMap<String, Secret>) -> PathBuf {
+    java.get("java.security.krb5.conf").map_or("/etc/krb5.conf", |path| &path.0).into()
+}
+
+/// Returns the default realm, or `None` if neither a Java property nor a readable `krb5.conf` names one.
+pub(super) fn default_realm(java: &BTreeMap<String, Secret>) -> Option<String> {
+    if let Some(realm) = java.get("java.security.krb5.realm") {
+        return Some(realm.0.clone());
+    }
+    let mut files_left = MAX_FILES;
+    realm_in(&file(java), &mut files_left)
+}
+
+/// Returns the first `default_realm` in a file or in those that it includes.
+fn realm_in(file: &Path, files_left: &mut usize) -> Option<String> {
+    *files_left = files_left.checked_sub(1)?;
+    // Opening a named pipe would block the start.
+    if !file.is_file() {
+        return None;
+    }
+    let text = Properties::decode(input::read(file, MAX_CONFIG_LEN).ok()?);
+    let mut section = "";
+    for line in text.lines().map(str::trim) {
+        let realm = if line.starts_with('[') {
+            section = line;
+            None
+        } else if let Some(path) = line.strip_prefix("include ") {
+            realm_in(Path::new(path.trim()), files_left)
+        } else if let Some(dir) = line.strip_prefix("includedir ") {
+            included_files(dir.trim()).iter().find_map(|path| realm_in(path, files_left))
+        } else {
+            line.split_once('=')
+                .filter(|(key, _)| section == "[libdefaults]" && key.trim() == "default_realm")
+                .map(|(_, value)| value.trim().trim_matches(['"', '\'']).to_owned())
+        };
+        if realm.is_some() {
+            return realm;
+        }
+    }
+    None
+}
+
+/// Returns the files of an `includedir`, in order. As in Kerberos, backups such as `realm.conf.old` are left out.
+fn included_files(dir: &str) -> Vec<PathBuf> {
+    let is_included = |name: &str| {
+        let is_plain = name.chars().all(|c| c.is_ascii_alphanumeric() || "-_".contains(c));
+        is_plain || !name.starts_with('.') && name.ends_with(".conf")
+    };
+    let entries = fs::read_dir(dir).into_iter().flatten().flatten();
+    let mut files: Vec<_> = entries
+        .filter(|entry| entry.file_name().to_str().is_some_and(is_included))
+        .map(|entry| entry.path())
+        .collect();
+    files.sort();
+    files
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn default_realm_is_found_in_its_section_and_in_included_files() {
+        let dir = tempfile::tempdir().unwrap();
+        let (main, parts) = (dir.path().join("krb5.conf"), dir.path().join("parts"));
+        fs::create_dir(&parts).unwrap();
+        fs::write(parts.join("a.conf.old"), "[libdefaults]\ndefault_realm = OLD").unwrap();
+        fs::write(parts.join("b.conf"), "[libdefaults]\ndefault_realm = INCLUDED").unwrap();
+        let mut java =
+            BTreeMap::from([("java.security.krb5.conf".to_owned(), Secret(main.display().to_string()))]);
+        assert_eq!(default_realm(&java), None);
+        for (text, realm) in [
+            ("[libdefaults]\r\n# default_realm = OLD\r\n\tdefault_realm=\"A.B\"\r\n", Some("A.B")),
+            ("[appdefaults]\ndefault_realm = OTHER\n", None),
+            (&format!("includedir {}\n[libdefaults]\nrdns = false", parts.display()), Some("INCLUDED")),
+            (&format!("include {0}\ninclude {0}\ninclude /dev/zero", main.display()), None),
+        ] {
+            fs::write(&main, text).unwrap();
+            assert_eq!(default_realm(&java).as_deref(), realm, "{text}");
+        }
+        java.insert("java.security.krb5.realm".to_owned(), Secret("FLAG".to_owned()));
+        assert_eq!(default_realm(&java).as_deref(), Some("FLAG"));
+    }
+}
