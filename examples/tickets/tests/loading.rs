@@ -52,6 +52,21 @@ async fn next_request_loads_a_count_that_was_unreadable() {
 }
 
 #[tokio::test]
+async fn next_request_loads_the_count_after_a_cancelled_write() {
+    with_shard("cancelled", async |client, shard| {
+        assert_eq!(increment(&client, &shard).await.unwrap(), 1);
+        let mut cancelled = Box::pin(increment(&client, &shard));
+        assert!(futures::poll!(&mut cancelled).is_pending());
+        while client.get("/count-0").await.unwrap().text() != Ok("2") {
+            sleep(Duration::from_millis(10)).await;
+        }
+        drop(cancelled);
+        assert_eq!(increment(&client, &shard).await.unwrap(), 3);
+    })
+    .await;
+}
+
+#[tokio::test]
 async fn next_request_loads_the_count_after_a_panic() {
     with_shard("panic", async |client, shard| {
         client.put("/count-0", "41").await.unwrap();

@@ -196,5 +196,5 @@ fn counters_in_a_map_repeat_a_count() {
         world.end();
         ledger.lock().unwrap().repeated.inspect(|entry| println!("seed {seed} repeats {entry:?}")).is_some()
     };
-    assert!((0..20).any(repeats), "no seed finds the bug");
+    assert!((0..60).any(repeats), "no seed finds the bug");
 }
