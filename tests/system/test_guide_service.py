@@ -43,21 +43,20 @@ def store(key, address=ADDRESSES[0]):
 
 
 def test_counts_continue_when_a_shard_returns_to_a_replica(sandbox, running):
-    key = until("the third replica owns a shard", lambda: next((key for key in range(1, 50) if store(key)[1] == ADDRESSES[2]), None))
-    counts = []
+    keys, rounds = range(4 * SHARDS), []
 
-    def count_concurrently():
+    def store_all():
         with ThreadPoolExecutor(8) as threads:
-            counts.extend(threads.map(lambda _: until("a note is stored", lambda: store(key)[0]), range(40)))
+            rounds.append(list(threads.map(lambda key: until("a note is stored", lambda: store(key)[0]), keys)))
 
-    # While the third replica is down, the other two share its shards. The second time, they have owned some of them before.
+    # While the third replica is down, the other two share all shards, so they get back those that they handed to it.
     for _ in range(2):
-        count_concurrently()
         stop(running[ADDRESSES[2]])
-        count_concurrently()
+        store_all()
         running[ADDRESSES[2]] = start(sandbox, ADDRESSES[2])
-        until("the third replica owns a shard", lambda: any(store(key)[1] == ADDRESSES[2] for key in range(1, 50)))
-    assert len(set(counts)) == len(counts)
+        until("the third replica owns a shard", lambda: any(store(key)[1] == ADDRESSES[2] for key in keys))
+        store_all()
+    assert [counts for counts in zip(*rounds) if list(counts) != sorted(set(counts))] == []
 
 
 def test_unreadable_count_fails_requests_until_it_is_repaired(sandbox, running):
