@@ -47,7 +47,7 @@ impl OwnedNode {
     }
 
     /// Drops the handle without deleting the node.
-    pub(super) fn forget(mut self) {
+    pub(crate) fn forget(mut self) {
         self.dropped = None;
     }
 

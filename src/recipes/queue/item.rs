@@ -9,6 +9,7 @@ use crate::types::{AclEntry, CreateMode, ErrorCode, ExpectedVersion, Stat, Write
 use super::super::completion::Completion;
 use super::super::{Guard, RecipeError};
 use super::Queue;
+use super::entry::Attempt;
 
 /// An item that this client is processing. If it is dropped, the item returns to its original position in the queue, and
 /// is taken again at once. So call [`retry_after`](Self::retry_after) for an item that has failed.
@@ -98,13 +99,25 @@ impl Claim {
         self.guard.write(|multi| self.delete_in(add(multi))).await.map(drop)
     }
 
+    /// Deletes the item and its claim in one transaction, or only the item if the client may not delete claims. Returns whether the
+    /// claim was deleted.
+    #[cfg(feature = "tokio-no-provider")]
+    pub(super) async fn remove_and_release(&self) -> Result<bool, RecipeError> {
+        match self.remove_with(|multi| multi.delete(self.guard.path(), ExpectedVersion::Any)).await {
+            Err(RecipeError::Client(error)) if error.is(ErrorCode::NoAuth) => {
+                self.remove_with(|multi| multi).await.map(|()| false)
+            }
+            removed => removed.map(|()| true),
+        }
+    }
+
     /// Replaces the item by a delayed copy, and returns the copy's path.
     pub(super) async fn put_back(&self, delay: Duration) -> Result<ZnodePath, RecipeError> {
         let (acl, _) = self.queue.client.acl(&self.path).await?;
         if acl.entries().iter().any(is_redacted) {
             return Err(ClientError::from(ErrorCode::NoAuth).into());
         }
-        let path = (&self.queue.new_entry(self.priority, delay)?).into();
+        let path = (&self.queue.new_entry(self.priority, delay, Attempt::Retry)?).into();
         let again = Write::Create {
             path,
             data: Some(self.data.clone()),

@@ -61,7 +61,7 @@ fn bad_items_are_kept_and_retried_less_and_less_while_good_ones_continue() {
 }
 
 #[test]
-fn consumer_backs_off_while_every_item_fails() {
+fn retries_back_off_while_every_item_fails() {
     check(0..1, async |world: World| {
         let log = Log::start(Level::INFO);
         let [app] = start(&world, set_up).await;
@@ -69,7 +69,8 @@ fn consumer_backs_off_while_every_item_fails() {
             queue(&app).put("error").await.unwrap();
         }
         world.sleep(seconds(10)).await;
-        log.assert_count(&["begins"], 13);
+        // Each item's first attempt, and the retries of nine seconds.
+        log.assert_count(&["begins"], 30 + 12);
     });
 }
 
