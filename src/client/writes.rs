@@ -378,3 +378,15 @@ pub(super) fn write_if<T: 'static>(
         _ => Err(ClientError::UnexpectedAnswer),
     })
 }
+
+/// Executes `writes` in one transaction.
+pub(super) fn write_all(
+    client: Client,
+    writes: Vec<Write>,
+    conditions: Conditions,
+) -> Call<Vec<WriteResult>> {
+    write_if(client, Write::Multi(writes), conditions, |written| match written {
+        WriteResult::Multi(results) => Some(results),
+        _ => None,
+    })
+}

@@ -117,7 +117,7 @@ impl Claim {
         if acl.entries().iter().any(is_redacted) {
             return Err(ClientError::from(ErrorCode::NoAuth).into());
         }
-        let path = (&self.queue.new_entry(self.priority, delay, Attempt::Retry)?).into();
+        let path = (&self.queue.new_entry(self.priority, delay, Attempt::Retry)).into();
         let again = Write::Create {
             path,
             data: Some(self.data.clone()),

@@ -6,6 +6,7 @@ mod barriers;
 mod config;
 mod containers;
 mod contention;
+mod enqueue;
 mod full_disks;
 mod groups;
 mod guards;
