@@ -2,8 +2,11 @@
 
 mod consumers;
 mod drain;
+mod failing_items;
 mod logs;
+mod many_handlers;
 mod periodic;
+mod queue_under_faults;
 mod reports;
 mod support;
 mod under_faults;
