@@ -1,5 +1,6 @@
-//! A whole service's periodic job, which fills a queue, and its supervised consumer. Both fail at times.
+//! A whole service's periodic job, which fills a queue, and its supervised consumers. Both fail at times.
 
+use quorate::client::Multi;
 use quorate::recipes::{Item, Leadership, Queue, Run};
 use quorate::service::{BoxError, SessionScope};
 
@@ -8,9 +9,11 @@ use super::service::{RunStage, Service, State};
 use crate::CoveragePoint;
 
 pub(super) fn start(service: &Service, index: usize, session: &SessionScope) -> Result<(), BoxError> {
-    let (queue, for_items, for_runs) =
-        (Queue::new(session.client(), "/queue")?, service.clone(), service.clone());
-    session.consume(queue.clone(), move |item| handle(for_items.clone(), item));
+    let (queue, for_runs) = (Queue::new(session.client(), "/queue")?, service.clone());
+    for _ in 0..=service.world.fork_rng().below(4) {
+        let service = service.clone();
+        session.consume(queue.clone(), move |item| handle(service.clone(), item));
+    }
     let work = move |run| watch_drain(for_runs.clone(), index, queue.clone(), run);
     session.lead(Leadership::new(session.client(), "/periodic")?, move |term| {
         term.every(seconds(2), work.clone())
@@ -89,6 +92,13 @@ async fn produce(service: &Service, queue: Queue, run: Run) -> Result<(), BoxErr
     let number = service.items.new_item();
     queue.put(number.to_be_bytes()).await?;
     service.items.put(number);
+    // Items that arrive together are claimed together.
+    if service.world.fork_rng().chance(1, 3) {
+        let numbers = [(); 5].map(|()| service.items.new_item());
+        let add = |multi: Multi, number: &u64| multi.enqueue(&queue, number.to_be_bytes());
+        run.term().write(|multi| numbers.iter().fold(multi, add)).await?;
+        numbers.into_iter().for_each(|number| service.items.put(number));
+    }
     reach(RunStage::Completing);
     // The other runs leave their completion to the recipe.
     if number.is_multiple_of(2) {
