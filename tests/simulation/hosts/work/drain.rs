@@ -23,9 +23,11 @@ const HOUR: Duration = seconds(3_600);
 /// A service with a periodic job.
 struct Job {
     apps: [App; 3],
-    /// The session and the due time of each run that has begun.
-    begun: Arc<Mutex<Vec<(Option<SessionId>, i64)>>>,
+    begun: Arc<Mutex<Vec<Begun>>>,
 }
+
+/// The session and the due time of a run that has begun.
+type Begun = (Option<SessionId>, i64);
 
 impl Job {
     /// Returns once the first run has begun. `pause` and `limit` are those of the drain.
