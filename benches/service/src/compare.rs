@@ -7,6 +7,7 @@ use crate::ensemble::{Ensemble, Measured, Writers};
 use crate::messages::{Call, End, Request, TASKS, Writes};
 use crate::options::{Load, Options, System};
 use crate::report::{self, Series};
+use crate::rounds::order;
 
 pub async fn run(options: &Options) -> Result<()> {
     let cores = std::thread::available_parallelism()?;
@@ -64,7 +65,7 @@ async fn take_turns(
         ensembles[*index].turn(*writers, Writes { time: writes.time / 3, ..writes }).await?;
         series.push(Series::new(name));
     }
-    for number in order(options, contenders.len()) {
+    for number in order(options.rounds, contenders.len()) {
         let (_, index, writers) = contenders[number];
         series[number].push(title, ensembles[index].turn(writers, writes).await?);
     }
@@ -86,7 +87,7 @@ async fn with_large_state(options: &Options) -> Result<()> {
     let title = format!("256 in flight, {} MB", options.megabytes);
     // A longer turn tends to have a longer longest write. So a turn without snapshots has as many writes as the last one with them.
     let mut last_writes = 0;
-    for index in order(options, ensembles.len()) {
+    for index in order(options.rounds, ensembles.len()) {
         let (system, ensemble) = (ensembles[index].system, &mut ensembles[index]);
         let then = if system == System::NoSnapshots { End::Writes(last_writes) } else { End::Snapshot };
         let measured = ensemble.turn(Writers::Leader, Writes { then, ..writes }).await?;
@@ -113,10 +114,4 @@ async fn start(options: &Options, systems: &[System]) -> Result<Vec<Ensemble>> {
 
 fn puts(options: &Options, tasks: usize, in_flight: usize) -> Writes {
     Writes { call: Call::Put, tasks, in_flight, time: options.turn, then: End::AtOnce }
-}
-
-/// Returns the index of the contender for each turn. Each round starts with a different one.
-fn order(options: &Options, contenders: usize) -> impl Iterator<Item = usize> + use<> {
-    let round = move |round| (0..contenders).map(move |turn| (round + turn) % contenders);
-    (0..usize::from(options.rounds)).flat_map(round)
 }

@@ -2,19 +2,17 @@
 
 use std::env;
 use std::fs::File;
-use std::io::Write as _;
 use std::net::TcpListener;
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, bail};
+use anyhow::{Context as _, Result};
 use futures_util::future::try_join_all;
 use serde::de::DeserializeOwned;
 use tempfile::TempDir;
-use tokio::io::{AsyncBufReadExt as _, BufReader, Lines};
-use tokio::process::ChildStdout;
 use tokio::time::{sleep, timeout};
 
+use crate::child::{Server, reserve_ports};
 use crate::connection;
 use crate::messages::{HOST, Member, Outcome, Request, Settings, Status, Writes, processor_time};
 use crate::options::System;
@@ -23,40 +21,6 @@ use crate::options::System;
 const TIMEOUT: Duration = Duration::from_secs(180);
 /// Servers are idle once they use less than a tenth of a core for this time.
 const IDLE_TIME: Duration = Duration::from_millis(150);
-
-/// The process of a server. Killed when dropped.
-struct Process(Child);
-
-impl Drop for Process {
-    fn drop(&mut self) {
-        if let Err(error) = self.0.kill().and_then(|()| self.0.wait()) {
-            eprintln!("cannot kill process {}: {error}", self.0.id());
-        }
-    }
-}
-
-struct Server {
-    process: Process,
-    output: Lines<BufReader<ChildStdout>>,
-}
-
-impl Server {
-    fn start(settings: &Settings) -> Result<Self> {
-        let mut command = Command::new(env::current_exe()?);
-        // hiqlite's servers join each other over HTTP, and would use a proxy from the environment.
-        command.arg("--serve").arg(serde_json::to_string(settings)?).env("NO_PROXY", HOST);
-        let mut process = Process(command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?);
-        let output = ChildStdout::from_std(process.0.stdout.take().context("the process has no output")?)?;
-        Ok(Self { process, output: BufReader::new(output).lines() })
-    }
-
-    async fn ask<T: DeserializeOwned>(&mut self, request: &Request) -> Result<T> {
-        let input = self.process.0.stdin.as_mut().context("the process has no input")?;
-        writeln!(input, "{}", serde_json::to_string(request)?).context("a server's process has ended")?;
-        let line = self.output.next_line().await?.context("a server's process has ended")?;
-        Ok(serde_json::from_str(&line)?)
-    }
-}
 
 /// Where the writes of a turn come from.
 #[derive(Clone, Copy)]
@@ -93,7 +57,7 @@ impl Ensemble {
         let (dir, (reservation, members)) = (TempDir::with_prefix("service-bench-")?, assign_ports()?);
         let start = |&own: &Member| {
             let dir = dir.path().join(own.id.to_string());
-            Server::start(&Settings { system, dir, own, members: members.clone() })
+            start_server(&Settings { system, dir, own, members: members.clone() })
         };
         let servers = members.iter().map(start).collect::<Result<_>>()?;
         let mut ensemble = Self { system, members, servers, dir, _reservation: reservation };
@@ -176,22 +140,15 @@ async fn limit<T>(planned: Duration, work: impl Future<Output = Result<T>>) -> R
     timeout(planned + TIMEOUT, work).await.context("the servers take too long")?
 }
 
-/// Finds a block of free ports below the range for outgoing connections.
-///
-/// The returned listener keeps the first port of the block bound, so that no other ensemble picks the same block.
+fn start_server(settings: &Settings) -> Result<Server> {
+    let mut command = Command::new(env::current_exe()?);
+    // hiqlite's servers join each other over HTTP, and would use a proxy from the environment.
+    Server::start(command.arg("--serve").arg(serde_json::to_string(settings)?).env("NO_PROXY", HOST))
+}
+
 fn assign_ports() -> Result<(TcpListener, Vec<Member>)> {
-    const BLOCK: u16 = 10;
-    let bind = |port| TcpListener::bind((HOST, port));
-    for first in (31_500..32_500).step_by(BLOCK.into()) {
-        let Ok(reservation) = bind(first) else { continue };
-        if (first + 1..first + BLOCK).all(|port| bind(port).is_ok()) {
-            let member = |id: u16| Member {
-                id: id.into(),
-                peer_port: first + 2 * id,
-                client_port: first + 2 * id + 1,
-            };
-            return Ok((reservation, (1..=3).map(member).collect()));
-        }
-    }
-    bail!("no {BLOCK} consecutive ports are free between 31500 and 32500")
+    let (reservation, first) = reserve_ports()?;
+    let member =
+        |id: u16| Member { id: id.into(), peer_port: first + 2 * id, client_port: first + 2 * id + 1 };
+    Ok((reservation, (1..=3).map(member).collect()))
 }

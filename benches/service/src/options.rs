@@ -3,9 +3,10 @@
 use std::fmt;
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
 use clap::{Parser, ValueEnum, value_parser};
 use serde::{Deserialize, Serialize};
+
+use crate::rounds::parse_seconds;
 
 /// Compares three processes that embed quorate with three that embed hiqlite.
 ///
@@ -68,10 +69,4 @@ impl fmt::Display for System {
             Self::NoSnapshots => "quorate without snapshots",
         })
     }
-}
-
-fn parse_seconds(text: &str) -> Result<Duration> {
-    let time = Duration::try_from_secs_f64(text.parse()?)?;
-    ensure!(!time.is_zero(), "a turn must take some time");
-    Ok(time)
 }

@@ -2,6 +2,7 @@
 
 use crate::ensemble::Measured;
 use crate::options::System;
+use crate::rounds::{median, print_head, with_commas};
 
 /// The turns of one contender under one load.
 pub struct Series {
@@ -97,10 +98,6 @@ pub fn print_large(title: &str, systems: &[System], all: &[Series]) {
     all.iter().for_each(|series| series.print_disturbances(title));
 }
 
-fn print_head(corner: &str, columns: &[&str]) {
-    println!("\n| {corner} | {} |\n|---|{}", columns.join(" | "), "--:|".repeat(columns.len()));
-}
-
 fn rate(turn: &Measured) -> f64 {
     turn.outcome.writes as f64 / turn.outcome.time.as_secs_f64()
 }
@@ -111,18 +108,4 @@ fn longest_millis(turn: &Measured) -> f64 {
 
 fn micros_per_write(turn: &Measured) -> f64 {
     turn.processor_time.as_secs_f64() * 1e6 / turn.outcome.writes as f64
-}
-
-fn median(values: impl Iterator<Item = f64>) -> f64 {
-    let mut values: Vec<_> = values.collect();
-    values.sort_by(f64::total_cmp);
-    f64::midpoint(values[(values.len() - 1) / 2], values[values.len() / 2])
-}
-
-fn with_commas(value: f64) -> String {
-    let mut digits = format!("{value:.0}");
-    for position in (1..digits.len().saturating_sub(2)).rev().step_by(3) {
-        digits.insert(position, ',');
-    }
-    digits
 }
