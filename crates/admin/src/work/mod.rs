@@ -4,3 +4,4 @@ pub(crate) mod metrics;
 pub(crate) mod nodes;
 pub(crate) mod page;
 pub(crate) mod replicas;
+mod waiting;

@@ -3,12 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorate::ZnodePath;
+use quorate::client::NodeData;
 use quorate::hooks::{Failures, JobStatus, QueueStatus, ShardsStatus, TermStatus, WorkReport};
 use quorate::node::{Node, NodeStopped};
 use serde_json::{Value, json};
 
 use super::nodes::{Access, Nodes, excerpt, read};
 use super::replicas::{Answers, Replicas};
+use super::waiting::oldest_due;
 use crate::api::MAX_ROWS;
 use crate::browser::BrowseError;
 
@@ -40,7 +42,7 @@ pub(crate) async fn collect(node: &Node, answers: &Answers) -> Result<Value, Bro
         shards.push(shard_set(node, path, &statuses).await?);
     }
     for (path, statuses) in by_path(&replicas, |report| &report.queues) {
-        queues.push(queue(node, path, &statuses).await?);
+        queues.push(queue(node, path, &statuses, &sessions).await?);
     }
     let protected = jobs.iter().chain(&shards).chain(&queues).filter(|work| work.is_none()).count();
     let public = |all: Vec<Option<Value>>| Value::from_iter(all.into_iter().flatten());
@@ -150,20 +152,34 @@ async fn queue(
     node: &Node,
     path: &ZnodePath,
     statuses: &Statuses<'_, QueueStatus>,
+    sessions: &Sessions<'_>,
 ) -> Result<Option<Value>, NodeStopped> {
     let names: BTreeSet<_> = statuses.iter().flat_map(|(_, status)| status.failed.clone()).collect();
+    let oldest = oldest_due(node, path, node.clock().now().wall).await?;
     let read_items = move |nodes: &Nodes<'_>| {
         // Most names are outdated, because their items have succeeded or failed again since.
         let failed = names.iter().filter_map(|name| Some(json!({"name": name, "data": nodes.item(name)?})));
-        Ok((nodes.queue_depth()?, nodes.claimed_items()?, Value::from_iter(failed.take(MAX_ROWS))))
+        let failed = Value::from_iter(failed.take(MAX_ROWS));
+        let oldest = oldest.map(|item| json!({"name": item.name, "since": item.since}));
+        Ok((nodes.queue_depth()?, nodes.claimed_items()?, failed, oldest, nodes.oldest_claim()))
     };
-    let Some((depth, claimed, failed)) = read(node, path, Access::Anyone, read_items).await? else {
+    let Some((depth, claimed, failed, oldest, claim)) = read(node, path, Access::Anyone, read_items).await?
+    else {
         return Ok(None);
     };
-    let failures = total(statuses, |status| status.failures);
-    Ok(Some(
-        json!({"path": path, "depth": depth, "in_progress": claimed, "failures": failures, "failed": failed}),
-    ))
+    let claim = claim.map(|(name, NodeData { stat, .. })| {
+        let session = stat.ephemeral_owner.to_string();
+        json!({"name": name, "since": stat.ctime, "replica": sessions.get(&session), "session": session})
+    });
+    Ok(Some(json!({
+        "path": path,
+        "depth": depth,
+        "oldest_due": oldest,
+        "in_progress": claimed,
+        "oldest_claim": claim,
+        "failures": total(statuses, |status| status.failures),
+        "failed": failed,
+    })))
 }
 
 /// Returns the number of failures on all replicas, with the time and the replica of the last one.

@@ -1,5 +1,7 @@
 //! What the metrics and the page say about a service's work.
 
+mod queues;
+
 use std::future::pending;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -4,7 +4,8 @@
 //! PUTs:
 //!
 //! * `/nodes/PATH` writes a node. The node `/troubles` has the [`Troubles`] as JSON.
-//! * `/refunds` adds an item, which fails unless it is a number.
+//! * `/refunds` adds an item, which hangs if it is `hang`, and otherwise fails unless it is a number.
+//! * `/queues/NAME` adds an item to a queue without a consumer.
 //! * `/orders/CUSTOMER` holds that customer's lock for the seconds in the body.
 //! * `/close` closes the session.
 
@@ -55,6 +56,7 @@ async fn main() -> Result<(), BoxError> {
     let routes = axum::Router::new()
         .route("/nodes/{*path}", put(write))
         .route("/refunds", put(add_refund))
+        .route("/queues/{name}", put(add_item))
         .route("/orders/{customer}", put(order))
         .route("/close", put(close))
         .with_state(service.clone())
@@ -101,6 +103,9 @@ async fn reconcile(shard: Shard, troubles: Config<Troubles>) -> Result<(), BoxEr
 }
 
 async fn refund(item: Item) -> Result<(), BoxError> {
+    if item.data() == "hang" {
+        return pending().await;
+    }
     let cents: u64 = std::str::from_utf8(item.data())?.parse()?;
     tracing::info!(cents, "refunded");
     Ok(())
@@ -113,6 +118,11 @@ async fn write(State(service): Service, Path(path): Path<String>, data: String) 
 
 async fn add_refund(State(service): Service, data: String) -> Result<(), StatusCode> {
     Queue::new(&service.client()?, REFUNDS).map_err(unavailable)?.put(data).await.map_err(unavailable)
+}
+
+async fn add_item(State(service): Service, Path(name): Path<String>, data: String) -> Result<(), StatusCode> {
+    let queue = Queue::new(&service.client()?, format!("/queues/{name}")).map_err(unavailable)?;
+    queue.put(data).await.map_err(unavailable)
 }
 
 async fn order(
