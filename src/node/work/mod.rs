@@ -12,7 +12,7 @@ use std::sync::{Arc, OnceLock, Weak};
 use parking_lot::Mutex;
 
 use self::members::AskMembers;
-use self::report::{JobStatus, QueueStatus, ShardsStatus, WorkReport};
+use self::report::{JobStatus, Omitted, QueueStatus, ShardsStatus, WorkReport};
 use crate::types::{SessionId, ZnodePath};
 
 /// The limits for the paths of each kind of work. They bound the labels of the metrics, and the size of a report.
@@ -63,6 +63,11 @@ impl WorkRegistry {
             shards: self.shards.select(is_in_use),
             // A producer keeps no handle between its items.
             queues: self.queues.select(|_| true),
+            omitted: Omitted {
+                jobs: self.jobs.has_omitted(),
+                shards: self.shards.has_omitted(),
+                queues: self.queues.has_omitted(),
+            },
             problems: 0,
         }
     }
@@ -72,7 +77,7 @@ impl WorkRegistry {
 #[derive(Default)]
 pub(crate) struct Table<T> {
     paths: Mutex<BTreeMap<ZnodePath, Tracked<T>>>,
-    has_warned: AtomicBool,
+    has_omitted: AtomicBool,
 }
 
 impl<T: Clone + Default> Table<T> {
@@ -83,7 +88,7 @@ impl<T: Clone + Default> Table<T> {
             return Some(Arc::clone(paths.entry(path.clone()).or_default()));
         }
         drop(paths);
-        if !self.has_warned.swap(true, Ordering::Relaxed) {
+        if !self.has_omitted.swap(true, Ordering::Relaxed) {
             tracing::warn!(
                 path = path.as_str(),
                 "this path is missing from the metrics and the admin page, because they are limited to {MAX_PATHS} paths of up to \
@@ -91,6 +96,10 @@ impl<T: Clone + Default> Table<T> {
             );
         }
         None
+    }
+
+    fn has_omitted(&self) -> bool {
+        self.has_omitted.load(Ordering::Relaxed)
     }
 
     fn select(&self, is_selected: fn(&Tracked<T>) -> bool) -> BTreeMap<ZnodePath, T> {

@@ -53,6 +53,11 @@ pub(crate) async fn collect(node: &Node, answers: &Answers) -> Result<Value, Bro
         "shards": public(shards),
         "queues": public(queues),
         "protected": protected,
+        "incomplete": {
+            "jobs": is_incomplete(&replicas, |report| &report.jobs, |report| report.omitted.jobs),
+            "shards": is_incomplete(&replicas, |report| &report.shards, |report| report.omitted.shards),
+            "queues": is_incomplete(&replicas, |report| &report.queues, |report| report.omitted.queues),
+        },
         "sessions": sessions,
         "unresponsive": replicas.unresponsive,
         "others_with_problems": troubled.map(|(name, _)| name).collect::<Vec<_>>(),
@@ -70,6 +75,17 @@ fn by_path<T>(
         }
     }
     paths.into_iter().take(MAX_ROWS).collect()
+}
+
+/// Returns whether a replica has omitted work of one kind, or all replicas together have more than the page shows.
+fn is_incomplete<T>(
+    replicas: &Replicas,
+    table: fn(&WorkReport) -> &BTreeMap<ZnodePath, T>,
+    has_omitted: fn(&WorkReport) -> bool,
+) -> bool {
+    let reports = || replicas.reports.iter().map(|(_, report)| report);
+    let paths: BTreeSet<_> = reports().flat_map(|report| table(report).keys()).collect();
+    paths.len() > MAX_ROWS || reports().any(has_omitted)
 }
 
 async fn job(

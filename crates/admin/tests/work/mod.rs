@@ -108,6 +108,24 @@ async fn labels_are_bounded() {
 }
 
 #[tokio::test]
+async fn page_says_which_lists_are_incomplete() {
+    let set_up = async |session: SessionScope| {
+        for number in 0..101 {
+            session.lead(Leadership::new(session.client(), format!("/jobs/{number}"))?, |_| pending());
+        }
+        Ok(())
+    };
+    let (admin, client) = start(set_up).await;
+    let add_queue = |number| drop(Queue::new(&client, format!("/queues/{number}")).unwrap().consumer());
+    (0..100).for_each(add_queue);
+    until_shown(&admin, "/api/work", &[r#""incomplete":{"jobs":true,"queues":false,"shards":false}"#]).await;
+    add_queue(100);
+    let shards = Shards::new(&client, format!("/{}", "s".repeat(256)), 1).unwrap();
+    tokio::spawn(async move { shards.serve("here:80", async |_| ()).await });
+    until_shown(&admin, "/api/work", &[r#""incomplete":{"jobs":true,"queues":true,"shards":true}"#]).await;
+}
+
+#[tokio::test]
 async fn protected_work_is_counted_but_not_named() {
     for protects_only_parent in [true, false] {
         let set_up = move |session: SessionScope| async move {
