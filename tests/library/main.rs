@@ -7,6 +7,7 @@
     reason = "a test fails by panicking"
 )]
 
+mod blocked_handler;
 mod ensemble;
 mod kill_nine;
 mod machines;
