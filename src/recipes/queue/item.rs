@@ -2,6 +2,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::FutureExt as _;
 
 use crate::client::{ClientError, Created, Multi, NodeData};
 use crate::types::{AclEntry, CreateMode, ErrorCode, ExpectedVersion, Stat, Write, ZnodePath};
@@ -60,7 +61,8 @@ impl Item {
     /// deleted: by another consumer, or by this call just before the session ended.
     #[doc(alias("ack"))]
     pub async fn done(self) -> Result<(), RecipeError> {
-        self.done_with(|multi| multi).await
+        // The box keeps the depth of this future out of the caller's recursion limit.
+        self.done_with(|multi| multi).boxed().await
     }
 
     /// Deletes the item and writes its results, in one transaction. So the results are written exactly once, even if
@@ -103,11 +105,16 @@ impl Claim {
     /// claim was deleted.
     #[cfg(feature = "tokio-no-provider")]
     pub(super) async fn remove_and_release(&self) -> Result<bool, RecipeError> {
-        match self.remove_with(|multi| multi.delete(self.guard.path(), ExpectedVersion::Any)).await {
+        // The item comes first. Otherwise a consumer could find it free between the two events.
+        match self
+            .guard
+            .write(|multi| self.delete_in(multi).delete(self.guard.path(), ExpectedVersion::Any))
+            .await
+        {
             Err(RecipeError::Client(error)) if error.is(ErrorCode::NoAuth) => {
                 self.remove_with(|multi| multi).await.map(|()| false)
             }
-            removed => removed.map(|()| true),
+            removed => removed.map(|_| true),
         }
     }
 
