@@ -62,8 +62,8 @@ impl Observed {
     }
 
     async fn first_queue_on_page(&self) -> Value {
-        serde_json::from_str::<Value>(&ask(&self.admin, "GET", "/api/work").await.1).unwrap()["queues"][0]
-            .clone()
+        let work: Value = serde_json::from_str(&ask(&self.admin, "GET", "/api/work").await.1).unwrap();
+        work.pointer("/queues/0").cloned().unwrap_or_default()
     }
 }
 
