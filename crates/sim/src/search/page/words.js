@@ -137,6 +137,8 @@ const INVARIANTS = {
   ShardsAreSaved: 'If all replicas stop together, each must have a quorum until it has saved its shards.',
   SessionFollowsHost: 'A host that hangs must lose its shared session, and one that works must get a new one.',
   ScheduleIsKept: 'A periodic job must continue, repeat each incomplete run, and repeat no completed one.',
+  DrainMovesWork: 'A stopping replica must finish its short runs, begin no new one, and leave its registry before it refuses requests.',
+  ShardStateIsOwn: 'The state of a shard must be from the current period of ownership.',
   ShardsAreServed: 'Each shard must get an owner whose handlers are available.',
   DisksRecover: 'A disk that the log has filled must get space again, and one that stays full or hangs must be reported.',
   LeaversStayOut: 'A replica that has left must be no member until it starts again.',
