@@ -60,6 +60,12 @@ async fn watch_drain(service: Service, index: usize, queue: Queue, run: Run) -> 
         return produce(&service, queue, run).await;
     }
     let mut short = ShortRun { service: &service, has_ended: false };
+    // Otherwise a signal would hardly ever arrive during a run.
+    if service.world.fork_rng().chance(2, 3) {
+        let is_signalled =
+            |state: &State| state.replicas.get(index).is_some_and(|own| own.process.signalled_at.is_some());
+        service.within(seconds(8), is_signalled).await;
+    }
     let ended = produce(&service, queue, run).await;
     short.has_ended = true;
     if is_stopping() {
