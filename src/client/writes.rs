@@ -313,24 +313,7 @@ impl IntoFuture for DeleteTree {
     }
 }
 
-/// # Creating or replacing
 impl Client {
-    /// Creates a persistent node, or replaces its data if it exists, in one transaction. Returns its stat. The parent must
-    /// exist. A new node gets the [default ACL](Self::with_default_acl); an existing one keeps its ACL and its lifetime.
-    ///
-    /// So an ephemeral node stays with the session that created it. If an ephemeral or TTL node has just expired, `put` creates a
-    /// permanent one. To refresh such a node, use [`set`](Self::set), which then fails with `NoNode`.
-    pub fn put(&self, path: impl Into<RequestPath>, data: impl AsRef<[u8]>) -> Call<Stat> {
-        let (path, data) = (path.into(), Some(Bytes::copy_from_slice(data.as_ref())));
-        let create = Write::Create { path, data, acl: self.default_acl(), mode: CreateMode::PERSISTENT };
-        write_if(self.clone(), create, Conditions::default().with(0, Condition::OrReplace), |written| {
-            match written {
-                WriteResult::Created { stat, .. } | WriteResult::DataSet(stat) => Some(stat),
-                _ => None,
-            }
-        })
-    }
-
     /// Replaces the data of the node that had `stat`, unless it has changed since. Fails with
     /// [`BadVersion`](ErrorCode::BadVersion) if it has other data, and with [`NoNode`](ErrorCode::NoNode) if it was deleted,
     /// even if another node has taken its path.
