@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::autopilot::{Identity, to_ensemble};
+use super::autopilot::{AssignedId, to_ensemble};
 use crate::backup::{self, BackupError, DiskThread, FoundingOptions};
 use crate::node::EmbedError;
 use crate::platform::{Platform, off_the_runtime};
@@ -13,7 +13,7 @@ use crate::storage::{FileStorage, Storage, StorageError};
 use crate::types::{DiskId, DiskState, Epoch, LogOp, Membership, SeededRng, WriteBatch};
 
 /// Fails unless the host's storage for these new ids is empty, and knows that it may have lost data.
-pub(super) async fn check_own_storage(identity: &Identity, store: &Store) -> Result<(), StartError> {
+pub(super) async fn check_own_storage(identity: &AssignedId, store: &Store) -> Result<(), StartError> {
     let Some(storage) = store.open_custom(identity.cluster, identity.server).await? else { return Ok(()) };
     let found = storage.recover().await;
     storage.close().await;
@@ -32,7 +32,7 @@ pub(super) async fn check_own_storage(identity: &Identity, store: &Store) -> Res
 
 /// Gives a founder its first data, or the rest of it.
 pub(super) async fn prepare(
-    identity: &Identity,
+    identity: &AssignedId,
     files: Arc<dyn FileSystem>,
     builder: &ServerBuilder,
     store: &Store,

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use tokio::sync::watch;
 
 use super::Replica;
-use super::autopilot::{Autopilot, Identity, Input, Output, Record, Settings, to_ensemble};
+use super::autopilot::{AssignedId, Autopilot, Input, Output, Record, Settings, to_ensemble};
 use super::driver::Driver;
 use super::first_data;
 use super::record_file::RecordFile;
@@ -57,7 +57,7 @@ pub(in crate::server) async fn join(
         RecordFile::open(files)?.0.write(&record.formatted())?;
     }
 
-    let Identity { cluster, server, initial, .. } = identity;
+    let AssignedId { cluster, server, initial, .. } = identity;
     let (sender, departed) = watch::channel(None);
     let replica = Replica { shared: Arc::clone(&driver.shared), departed };
     let running = Running::new(driver, sender);
@@ -72,7 +72,7 @@ async fn until_start(
     builder: &ServerBuilder,
     store: &Store,
     platform: &dyn Platform,
-) -> Result<Identity, StartError> {
+) -> Result<AssignedId, StartError> {
     loop {
         match (driver.next().await, builder.backup.clone()) {
             (Output::CheckBackup, Some(backup)) => {

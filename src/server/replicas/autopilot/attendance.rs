@@ -32,7 +32,7 @@ const MAX_GAP: Duration = Duration::from_secs(1);
 /// For how long each absent member has been disconnected from this replica, while this replica was the leader.
 pub(super) type Absences = BTreeMap<ServerId, Duration>;
 
-pub(super) struct Attendance {
+pub(super) struct MemberClocks {
     absences: Absences,
     last_view: Time,
     members: List,
@@ -47,7 +47,7 @@ pub(super) struct Attendance {
 #[derive(Default)]
 pub(super) struct Since(Option<Time>);
 
-impl Attendance {
+impl MemberClocks {
     pub(super) fn new(now: Time, absences: Absences) -> Self {
         Self {
             absences,

@@ -28,7 +28,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::awaited::Awaited;
-use super::report::{Founding, List, Membership, ReplicaInfo, Report, Standing};
+use super::report::{BootstrapProposal, List, MemberInfo, ReplicaInfo, Report, Standing};
 use crate::server::ReplicaError;
 use crate::types::{ClusterId, ServerId};
 
@@ -53,13 +53,13 @@ pub(super) enum Step {
     Wait(Awaited),
     /// Propose a founding with these founders, and promise itself to it.
     Propose(Vec<ReplicaInfo>),
-    Promise(Founding),
+    Promise(BootstrapProposal),
     /// Announce that it wants to take its promise back.
     Withdraw,
     /// Take its promise back.
     Release,
     /// Become a member, as this founder.
-    Found(Founding, ServerId),
+    Found(BootstrapProposal, ServerId),
     /// Become a member with this id, beside those of the list.
     Join(ClusterId, ServerId, List),
 }
@@ -83,7 +83,7 @@ impl Round<'_> {
         let mut members: Vec<_> = self
             .recent
             .iter()
-            .filter_map(|other| Some((&other.replica.address, other.membership()?)))
+            .filter_map(|other| Some((&other.replica.address, other.member_info()?)))
             .collect();
         members
             .retain(|(_, member)| !member.founding.as_ref().is_some_and(|it| is_abandoned(it, everyone())));
@@ -91,7 +91,7 @@ impl Round<'_> {
         members.sort_by_key(|(_, member)| (member.stored_list().is_none(), member.cluster));
         let Some((address, first)) = members.first().copied() else { return Ok(None) };
         let is_second =
-            |member: &Membership| member.cluster != first.cluster && member.stored_list().is_some();
+            |member: &MemberInfo| member.cluster != first.cluster && member.stored_list().is_some();
         if let Some((other, _)) = members.iter().find(|(_, member)| is_second(member)) {
             return Err(ReplicaError::TwoEnsembles { one: address.clone(), other: (*other).clone() });
         }
@@ -132,7 +132,7 @@ impl Round<'_> {
             });
         }
         let mut willing: Vec<_> =
-            self.present().filter(|it| it.may_found && it.membership().is_none()).collect();
+            self.present().filter(|it| it.may_found && it.member_info().is_none()).collect();
         willing.sort_by_key(|report| &report.replica.address);
         willing.dedup_by_key(|report| &report.replica.address);
         let lowest = willing.first().map_or(own, |report| *report);
@@ -149,7 +149,7 @@ impl Round<'_> {
         })
     }
 
-    fn continue_founding(&self, founding: &Founding) -> Step {
+    fn continue_founding(&self, founding: &BootstrapProposal) -> Step {
         // `confirmed` counts the founders that have answered and are not about to become members.
         let (mut awaited, mut confirmed, mut wiped, mut is_stuck) = (Vec::new(), 0, 0, false);
         for founder in &founding.founders {
@@ -199,10 +199,13 @@ impl Round<'_> {
 }
 
 /// Returns whether so many founders have turned away from an ensemble that it has never had a quorum, and never will.
-pub(super) fn is_abandoned<'a>(founding: &Founding, reports: impl Iterator<Item = &'a Report>) -> bool {
-    let Founding { cluster, founders } = founding;
+pub(super) fn is_abandoned<'a>(
+    founding: &BootstrapProposal,
+    reports: impl Iterator<Item = &'a Report>,
+) -> bool {
+    let BootstrapProposal { cluster, founders } = founding;
     let has_turned_away = |report: &&Report| {
-        let is_elsewhere = report.membership().is_some_and(|other| other.cluster != *cluster);
+        let is_elsewhere = report.member_info().is_some_and(|other| other.cluster != *cluster);
         let mut same = founders.iter().filter(|founder| founder.disk == report.replica.disk);
         same.any(|founder| report.replica.attempt > founder.attempt || is_elsewhere)
     };

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use super::awaited::Waiting;
 use super::intent::Departure;
-use super::record::{Identity, Record};
+use super::record::{AssignedId, Record};
 use super::report::{List, Report};
 use super::rules::Rules;
 use super::search::{Failure, Target};
@@ -50,7 +50,7 @@ pub(crate) enum Output {
     /// Replace the record in the directory.
     Persist(Record),
     /// Start the server. The outputs below, apart from `Halt`, come only after this one.
-    Start(Identity),
+    Start(AssignedId),
     /// Reach this member at this address, whatever the list of members says.
     Reroute(ServerId, String),
     /// Give the server this list of members, which has this version.

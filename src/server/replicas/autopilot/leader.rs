@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::attendance::{Absences, Attendance, Since};
+use super::attendance::{Absences, MemberClocks, Since};
 use super::core::Core;
 use super::io::{Output, Stored, View};
 use super::plan::plan;
@@ -41,7 +41,7 @@ pub(super) struct Leader {
     refusal: Option<ErrorCode>,
     /// The ids of the new replicas that are waiting, by disk. The stored rules contain them.
     admitted: BTreeMap<u64, ServerId>,
-    attendance: Attendance,
+    attendance: MemberClocks,
     settings_differ: Since,
     too_few: Since,
 }
@@ -79,7 +79,7 @@ impl Leader {
             has_news: false,
             refusal: None,
             admitted: BTreeMap::new(),
-            attendance: Attendance::new(now, absences),
+            attendance: MemberClocks::new(now, absences),
             settings_differ: Since::default(),
             too_few: Since::default(),
         }

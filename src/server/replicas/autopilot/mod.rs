@@ -55,7 +55,7 @@
 //! | A new replica joins only an ensemble that seeds connect it with, and never one with a different name. | [`contacts::Contacts::related_to`] | `newcomers` |
 //! | Of two processes with the same data directory, exactly one stops. | [`own::Own::meet_copy`] | `newcomers` |
 //! | A replica becomes ready once a rollout may stop the next one. | [`readiness::readiness`] | `readiness` |
-//! | A synced observer replaces a voter that is stopping or absent. | [`attendance::Attendance::situation`], [`plan::plan`] | `leader`, `plan.rs` |
+//! | A synced observer replaces a voter that is stopping or absent. | [`attendance::MemberClocks::situation`], [`plan::plan`] | `leader`, `plan.rs` |
 //! | In a stable ensemble, the oldest members of each zone are the voters. | the same | the same |
 //! | The number of voters follows the settings, once all connected members agree. | [`Rules::follow`] | `leader`, `rules.rs` |
 //! | The leader requests one change at a time, and cancels one that is stuck. | `next_change` in `leader` | `leader` |
@@ -127,14 +127,14 @@ mod tests;
 
 use self::core::Core;
 use self::joining::Joining;
-use self::member::Member;
+use self::member::MemberStage;
 use self::report::Standing;
 use self::search::Step;
 use crate::types::{SeededRng, Time};
 
 pub(crate) use self::intent::Departure;
 pub(super) use self::io::{Input, Output, Stored, View};
-pub(super) use self::record::{Identity, Record};
+pub(super) use self::record::{AssignedId, Record};
 pub(super) use self::report::{List, Report, to_ensemble, to_list};
 pub(super) use self::rules::Rules;
 pub(super) use self::search::{Failure, Target};
@@ -148,7 +148,7 @@ pub(super) struct Autopilot {
 
 enum Stage {
     Joining(Box<Joining>),
-    Member(Box<Member>),
+    Member(Box<MemberStage>),
 }
 
 impl Autopilot {
@@ -223,7 +223,7 @@ impl Autopilot {
     fn report(&mut self, is_led_by_seed: bool) -> Report {
         let mut report = self.core.next_report(is_led_by_seed);
         if let Stage::Member(member) = &self.stage {
-            report.standing = Standing::Member(member.to_membership());
+            report.standing = Standing::Member(member.to_member_info());
         }
         report
     }
@@ -239,7 +239,7 @@ impl Autopilot {
         if let Stage::Joining(joining) = &mut self.stage
             && let Some(identity) = joining.advance(core)
         {
-            self.stage = Stage::Member(Box::new(Member::start(core, identity)));
+            self.stage = Stage::Member(Box::new(MemberStage::start(core, identity)));
         }
         if let Stage::Member(member) = &mut self.stage {
             member.advance(core);

@@ -4,7 +4,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::report::{Founding, List, Membership, ReplicaInfo, Standing};
+use super::report::{BootstrapProposal, List, MemberInfo, ReplicaInfo, Standing};
 use crate::types::{ClusterId, ServerId};
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -18,17 +18,17 @@ pub(crate) struct Record {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) enum State {
     New,
-    Promised(Founding),
-    Member(Identity),
+    Promised(BootstrapProposal),
+    Member(AssignedId),
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(crate) struct Identity {
+pub(crate) struct AssignedId {
     pub(crate) cluster: ClusterId,
     pub(crate) server: ServerId,
     /// The list that its server starts with until it has the stored members.
     pub(crate) initial: List,
-    pub(super) founding: Option<Founding>,
+    pub(super) founding: Option<BootstrapProposal>,
     /// Whether it is a founder whose server has never run. Only then may it vote without data.
     pub(crate) needs_format: bool,
 }
@@ -40,7 +40,7 @@ impl Record {
     }
 
     /// Returns the ids of a member.
-    pub(crate) const fn identity(&self) -> Option<&Identity> {
+    pub(crate) const fn identity(&self) -> Option<&AssignedId> {
         if let State::Member(identity) = &self.state { Some(identity) } else { None }
     }
 
@@ -56,8 +56,8 @@ impl Record {
         match self.state.clone() {
             State::New => Standing::New,
             State::Promised(founding) => Standing::Promised(founding),
-            State::Member(Identity { cluster, server, founding, .. }) => {
-                Standing::Member(Membership::new(cluster, server, founding))
+            State::Member(AssignedId { cluster, server, founding, .. }) => {
+                Standing::Member(MemberInfo::new(cluster, server, founding))
             }
         }
     }

@@ -4,14 +4,14 @@ use std::time::Duration;
 
 use super::intent::Announcement;
 use super::io::View;
-use super::record::Identity;
-use super::report::{Founding, LeaderReport, List, Membership};
+use super::record::AssignedId;
+use super::report::{BootstrapProposal, LeaderReport, List, MemberInfo};
 use crate::types::{ClusterId, ServerId, Time, Zxid};
 
-pub(super) struct Status {
+pub(super) struct OwnServer {
     cluster: ClusterId,
     server: ServerId,
-    founding: Option<Founding>,
+    founding: Option<BootstrapProposal>,
     /// The latest view. Before the first one, it holds only the membership that the server starts with.
     view: View,
     /// How many views have arrived.
@@ -22,9 +22,9 @@ pub(super) struct Status {
     leading: Option<LeaderReport>,
 }
 
-impl Status {
-    pub(super) fn new(now: Time, identity: Identity) -> Self {
-        let Identity { cluster, server, initial, founding, .. } = identity;
+impl OwnServer {
+    pub(super) fn new(now: Time, identity: AssignedId) -> Self {
+        let AssignedId { cluster, server, initial, founding, .. } = identity;
         let view = View { members: initial, ..View::default() };
         Self { cluster, server, founding, view, views: 0, serving_changed_at: now, leading: None }
     }
@@ -49,8 +49,8 @@ impl Status {
     }
 
     /// Builds the part of the report that only members send.
-    pub(super) fn to_membership(&self, announcement: Announcement) -> Box<Membership> {
-        let mut membership = Membership::new(self.cluster, self.server, self.founding.clone());
+    pub(super) fn to_member_info(&self, announcement: Announcement) -> Box<MemberInfo> {
+        let mut membership = MemberInfo::new(self.cluster, self.server, self.founding.clone());
         membership.announce(announcement);
         membership.is_serving = self.view.is_serving;
         membership.list = self.list().map(|(version, list)| (version, list.clone()));
@@ -66,7 +66,7 @@ impl Status {
         self.server
     }
 
-    pub(super) const fn founding(&self) -> Option<&Founding> {
+    pub(super) const fn founding(&self) -> Option<&BootstrapProposal> {
         self.founding.as_ref()
     }
 

@@ -1,7 +1,7 @@
 use std::time::Duration;
 
 use super::super::record::State;
-use super::super::report::Founding;
+use super::super::report::BootstrapProposal;
 use super::net::Net;
 use crate::server::ReplicaError;
 use crate::types::ClusterId;
@@ -77,7 +77,7 @@ fn founder_announces_its_withdrawal_until_that_is_durable() {
     let mut net = net(1, 2, 1, SECOND / 10);
     for (cluster, replica) in (1..).map(ClusterId::new).zip(&mut net.replicas) {
         let founders = vec![replica.record.replica.clone()];
-        replica.record.state = State::Promised(Founding { cluster, founders });
+        replica.record.state = State::Promised(BootstrapProposal { cluster, founders });
     }
     let withdraws = |net: &Net| net.replicas[1].report().is_some_and(|report| report.is_withdrawing);
     net.run_until(10 * SECOND, withdraws);

@@ -1,7 +1,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use super::super::{Autopilot, Failure, Identity, Input, Output, Record, Report, Settings, Target};
+use super::super::{AssignedId, Autopilot, Failure, Input, Output, Record, Report, Settings, Target};
 use crate::server::ReplicaError;
 use crate::types::{ClusterId, SeededRng, Time};
 
@@ -22,7 +22,7 @@ pub(super) struct Replica {
     pub(super) record: Record,
     /// Whether calls to it fail as with another secret.
     pub(super) is_stranger: bool,
-    pub(super) identity: Option<Identity>,
+    pub(super) identity: Option<AssignedId>,
     pub(super) halted: Option<ReplicaError>,
     pub(super) log: Vec<String>,
     autopilot: Option<Autopilot>,

@@ -6,10 +6,10 @@ use std::time::Duration;
 use super::super::core::Core;
 use super::super::intent::{Announcement, Intent};
 use super::super::record::State;
-use super::super::report::{Entry, LeaderReport, Membership, ReplicaInfo, Standing};
+use super::super::report::{Entry, LeaderReport, MemberInfo, ReplicaInfo, Standing};
 use super::super::roster::Roster;
-use super::super::status::Status;
-use super::super::{Identity, List, Record, Report, Settings, View};
+use super::super::status::OwnServer;
+use super::super::{AssignedId, List, Record, Report, Settings, View};
 use super::settings;
 use crate::types::{ClusterId, ServerId, Time, Zxid};
 
@@ -18,7 +18,7 @@ pub(super) const CLUSTER: ClusterId = ClusterId::new(9);
 /// A server's id is also its run and its disk.
 pub(super) struct Scene {
     pub(super) core: Core,
-    pub(super) status: Status,
+    pub(super) status: OwnServer,
 }
 
 impl Scene {
@@ -31,7 +31,7 @@ impl Scene {
         let mut settings = Settings { voters: 3, ..settings(&address(own)) };
         change(&mut settings);
         let (server, members) = (ServerId::new(own), list(members));
-        let identity = Identity {
+        let identity = AssignedId {
             cluster: CLUSTER,
             server,
             initial: members.clone(),
@@ -42,7 +42,7 @@ impl Scene {
         let mut core = Core::new(Time::ZERO, settings, record.clone(), own);
         core.own_mut().handle_persisted(record);
         core.own_mut().handle_start();
-        let mut scene = Self { core, status: Status::new(Time::ZERO, identity) };
+        let mut scene = Self { core, status: OwnServer::new(Time::ZERO, identity) };
         scene.observe(|view| {
             view.is_serving = true;
             view.leader = Some(ServerId::new(1));
@@ -101,8 +101,8 @@ impl Scene {
 }
 
 /// Returns the report of a server that is serving and stays, after `change`.
-pub(super) fn report(server: u64, change: impl FnOnce(&mut Membership)) -> Report {
-    let mut membership = Membership::new(CLUSTER, ServerId::new(server), None);
+pub(super) fn report(server: u64, change: impl FnOnce(&mut MemberInfo)) -> Report {
+    let mut membership = MemberInfo::new(CLUSTER, ServerId::new(server), None);
     membership.is_serving = true;
     change(&mut membership);
     Report {
