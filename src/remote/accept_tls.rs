@@ -75,7 +75,7 @@ impl fmt::Debug for ClientTlsConfig {
 /// Handshakes run on separate threads, half as many as there are processors, so that a burst of handshakes does not
 /// delay the node.
 pub struct ClientTls {
-    current: RwLock<Credentials>,
+    current: RwLock<CurrentCertificates>,
     /// For the connections that are open.
     trusted: Arc<CurrentTrust>,
     suites: Vec<SupportedCipherSuite>,
@@ -83,7 +83,7 @@ pub struct ClientTls {
 }
 
 /// The certificates that are in use.
-struct Credentials {
+struct CurrentCertificates {
     server: Arc<ServerConfig>,
     validity: Option<Validity>,
 }
@@ -117,7 +117,8 @@ impl ClientTls {
         let ((server, trust), trusted) = (server_config(config, &suites)?, Arc::<CurrentTrust>::default());
         trusted.set(trust);
         let threads = HandshakeThreads::start().map_err(unusable("the handshake threads"))?;
-        let current = RwLock::new(Credentials { server: Arc::new(server), validity: config.validity() });
+        let current =
+            RwLock::new(CurrentCertificates { server: Arc::new(server), validity: config.validity() });
         Ok(Self { current, trusted, suites, threads })
     }
 
@@ -131,7 +132,7 @@ impl ClientTls {
         let (server, trust) = server_config(config, &self.suites)?;
         let mut current = self.current.write();
         self.trusted.set(trust);
-        *current = Credentials { server: Arc::new(server), validity: config.validity() };
+        *current = CurrentCertificates { server: Arc::new(server), validity: config.validity() };
         Ok(())
     }
 
@@ -256,7 +257,7 @@ mod tests {
         let name = Arc::new(ThreadName::default());
         let server = ServerConfig::builder().with_no_client_auth().with_cert_resolver(name.clone());
         let tls = ClientTls {
-            current: RwLock::new(Credentials { server: Arc::new(server), validity: None }),
+            current: RwLock::new(CurrentCertificates { server: Arc::new(server), validity: None }),
             trusted: Arc::default(),
             suites: Vec::new(),
             threads: HandshakeThreads::start().unwrap(),

@@ -14,7 +14,7 @@ struct Caller {
     /// The immediate result of each lookup. With `None`, lookups stay unanswered.
     lookups: Option<Result<Vec<String>, String>>,
     /// Each dial with its start.
-    dials: Vec<(u64, Dial)>,
+    dials: Vec<(u64, DialOrder)>,
     /// The steps that are neither lookups nor dials, each with its time.
     others: Vec<(u64, Step)>,
     most_open: usize,

@@ -31,7 +31,7 @@ pub(crate) struct Tls {
     /// With a shared secret: the keys that are accepted, but prove no server.
     workers: Vec<PublicKey>,
     addresses: RwLock<Addresses>,
-    current: RwLock<Credentials>,
+    current: RwLock<TlsMaterial>,
     /// For the connections that are open.
     trusted: Arc<CurrentTrust>,
     /// Dedicated threads for incoming handshakes, so that a flood of handshakes cannot block the runtime.
@@ -39,7 +39,7 @@ pub(crate) struct Tls {
 }
 
 /// A connector and an acceptor.
-struct Credentials {
+struct TlsMaterial {
     /// The certificates that they were built from.
     config: Option<TlsConfig>,
     /// `None` with a shared secret.
@@ -56,11 +56,11 @@ impl Tls {
         names: Names,
         addresses: Addresses,
     ) -> Result<Self, TransportError> {
-        let credentials = Credentials::checked(config, names, &addresses)?;
+        let credentials = TlsMaterial::checked(config, names, &addresses)?;
         Ok(Self { addresses: RwLock::new(addresses), ..Self::new(Some(names), credentials) })
     }
 
-    fn new(names: Option<Names>, credentials: Credentials) -> Self {
+    fn new(names: Option<Names>, credentials: TlsMaterial) -> Self {
         let trusted = Arc::<CurrentTrust>::default();
         trusted.set(credentials.trust.clone());
         Self {
@@ -83,19 +83,19 @@ impl Tls {
     }
 
     /// Returns whether the other side of an incoming connection may be `server`.
-    pub(super) fn proves(&self, identity: &Identity, server: ServerId) -> bool {
+    pub(super) fn proves(&self, identity: &PeerCertificate, server: ServerId) -> bool {
         self.check_names(identity, server).is_ok()
     }
 
     /// Returns which secret the other side of an incoming connection has, or `None` if there are certificates.
-    pub(super) fn visitor_rank(&self, identity: &Identity) -> Option<Rank> {
+    pub(super) fn visitor_rank(&self, identity: &PeerCertificate) -> Option<Rank> {
         let key = identity.certificate.as_ref().filter(|_| self.names.is_none())?;
         Some(if self.workers.iter().any(|worker| **key == **worker) { Rank::Worker } else { Rank::Operator })
     }
 
     fn check_names(
         &self,
-        Identity { certificate, is_constrained }: &Identity,
+        PeerCertificate { certificate, is_constrained }: &PeerCertificate,
         server: ServerId,
     ) -> Result<(), String> {
         let check =
@@ -108,20 +108,20 @@ impl Tls {
         &self,
         chain: Vec<CertificateDer<'static>>,
         stream: impl Stream + 'static,
-    ) -> (Box<dyn Stream>, Identity) {
+    ) -> (Box<dyn Stream>, PeerCertificate) {
         let (trust, certificate) = (self.current.read().trust.clone(), chain.first().cloned());
         let Some((trust, (own, rest))) = trust.zip(chain.split_first()) else {
-            return (Box::new(stream), Identity { certificate, is_constrained: true });
+            return (Box::new(stream), PeerCertificate { certificate, is_constrained: true });
         };
         let is_constrained = trust.is_constrained(own, rest);
-        (Box::new(self.trusted.watch(chain, stream)), Identity { certificate, is_constrained })
+        (Box::new(self.trusted.watch(chain, stream)), PeerCertificate { certificate, is_constrained })
     }
 
     /// Runs a handshake in memory, with this server on both sides. Returns why it fails.
     pub(crate) async fn try_with_itself(&self) -> Result<(), String> {
         let (near, far) = tokio::io::duplex(1 << 20);
         let (connecting, accepting) = {
-            let Credentials { connector, acceptor, .. } = &*self.current.read();
+            let TlsMaterial { connector, acceptor, .. } = &*self.current.read();
             (connector.connect(server_name(TlsConfig::REPLICA_NAME.to_owned())?, near), acceptor.accept(far))
         };
         let (connected, accepted) = tokio::join!(connecting, accepting);
@@ -131,7 +131,7 @@ impl Tls {
     /// Uses `secret`, and also accepts `other`.
     pub(crate) fn with_secret(secret: &[u8], other: Option<&[u8]>) -> Result<Self, TransportError> {
         let ServerSide { client, server, workers } = ServerSide::new(secret, other)?;
-        Ok(Self { workers, ..Self::new(None, Credentials::new(None, client, server)) })
+        Ok(Self { workers, ..Self::new(None, TlsMaterial::new(None, client, server)) })
     }
 
     /// Moves incoming handshakes to threads of their own.
@@ -144,7 +144,7 @@ impl Tls {
     /// nothing has changed.
     pub(super) fn replace(&self, config: &TlsConfig) -> Result<bool, TransportError> {
         let new =
-            Credentials::checked(config, self.names.ok_or(TransportError::NoTls)?, &self.addresses.read())?;
+            TlsMaterial::checked(config, self.names.ok_or(TransportError::NoTls)?, &self.addresses.read())?;
         let mut current = self.current.write();
         self.trusted.set(new.trust.clone());
         let old = std::mem::replace(&mut *current, new);
@@ -162,7 +162,7 @@ impl Tls {
         let chain = certificates("", &config.chain).unwrap();
         Self::new(
             Some(Names::PerServer(cluster, ServerId::new(0))),
-            Credentials::with_chain(config, chain).unwrap(),
+            TlsMaterial::with_chain(config, chain).unwrap(),
         )
     }
 
@@ -202,7 +202,7 @@ impl Tls {
     pub(crate) async fn accept(
         &self,
         stream: Box<dyn Stream>,
-    ) -> Result<(Box<dyn Stream>, Identity), LinkError> {
+    ) -> Result<(Box<dyn Stream>, PeerCertificate), LinkError> {
         let handshake = self.current.read().acceptor.accept(stream);
         let stream = match &self.threads {
             Some(threads) => threads.run(handshake).await.flatten(),
@@ -218,7 +218,7 @@ impl Tls {
     }
 }
 
-impl Credentials {
+impl TlsMaterial {
     fn new(config: Option<TlsConfig>, mut client: ClientConfig, mut server: ServerConfig) -> Self {
         client.resumption = Resumption::disabled();
         server.session_storage = Arc::new(rustls::server::NoServerSessionStorage {});
@@ -307,7 +307,7 @@ fn check_purposes(trust: &Trust, chain: &[CertificateDer<'_>]) -> Result<(), Tra
 }
 
 /// The identity that the other side of an incoming connection has proven.
-pub(crate) struct Identity {
+pub(crate) struct PeerCertificate {
     certificate: Option<CertificateDer<'static>>,
     /// Whether an authority above the certificate has name constraints.
     is_constrained: bool,
@@ -358,7 +358,7 @@ mod tests {
         let server = ServerConfig::builder().with_no_client_auth().with_cert_resolver(name.clone());
         let client =
             ClientConfig::builder().with_root_certificates(RootCertStore::empty()).with_no_client_auth();
-        let tls = Tls::new(None, Credentials::new(None, client, server)).on_threads().unwrap();
+        let tls = Tls::new(None, TlsMaterial::new(None, client, server)).on_threads().unwrap();
         let (near, far) = tokio::io::duplex(1 << 16);
         let (_, accepted) =
             tokio::join!(tls.connect(Box::new(near), ServerId::new(1)), tls.accept(Box::new(far)));
