@@ -64,7 +64,7 @@ pub(in crate::peer) fn screen_message(
 fn report_outsider(core: &mut Core, server: ServerId) {
     // Among replicas with seeds, an outsider joins again or stops by itself. All other outsiders share one interval, under this
     // server's own id, which no peer has.
-    if !core.config.list_is_only_initial && core.is_report_due(core.config.server) {
+    if !core.config.has_seeds && core.is_report_due(core.config.server) {
         let what =
             "it is not a member of the ensemble; stop it if it was removed, or add it again".to_owned();
         core.event(PeerEvent::PeerMisbehaved { peer: server, what });
