@@ -12,7 +12,7 @@ use twox_hash::XxHash3_64;
 use super::super::RecipeError;
 use super::super::sessions::{ENDING_PATIENCE, give_up};
 use super::{HAND_OVER_LIMIT, Shard, Shards, strategy, target};
-use crate::client::{Client, ShardEvent};
+use crate::client::{Client, WorkEvent};
 use crate::types::ZnodePath;
 
 impl Shards {
@@ -84,7 +84,7 @@ impl Shards {
             Either::Left(_) => return Ok(()),
             Either::Right((session, _)) => session?,
         };
-        self.client.report(ShardEvent::Joined);
+        self.client.report(WorkEvent::Joined);
         let _listed = self.status();
         self.local.lock().addresses.insert(address.clone());
         let member = target::Member { session, address };

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use futures::channel::oneshot;
 use parking_lot::Mutex;
 use quorate::Server;
-use quorate::hooks::{ShardEvent, shard_events};
+use quorate::hooks::{WorkEvent, work_events};
 use quorate::recipes::{Route, Router, Shard, Shards};
 use quorate::service::{BoxError, ServiceHandle, SessionScope};
 use quorate_sim::{Host, World};
@@ -70,8 +70,8 @@ impl App {
         }
     }
 
-    fn count(&self, event: ShardEvent) -> u64 {
-        shard_events(&self.service.node().unwrap(), event)
+    fn count(&self, event: WorkEvent) -> u64 {
+        work_events(&self.service.node().unwrap(), event)
     }
 }
 
@@ -127,7 +127,7 @@ fn replica_that_is_cut_off_is_unavailable_and_sets_up_a_new_session_afterwards()
         world.sleep(seconds(15)).await;
         assert!(app.service.current().is_err() && app.service.client().is_err() && !app.is_ready().await);
         assert!(["a", "b", "c", "d"].iter().all(|key| matches!(router.route(key), Route::Nobody)));
-        assert_eq!(app.count(ShardEvent::Lost), 1);
+        assert_eq!(app.count(WorkEvent::Lost), 1);
         app.host.rejoin();
         world.sleep(seconds(15)).await;
         assert!(app.is_ready().await);
@@ -151,7 +151,7 @@ fn shutdown_ends_the_readiness_then_the_shards_then_the_tasks_and_the_server() {
         world.sleep(seconds(1)).await;
         assert!(!app.host.is_running());
         assert_eq!(*app.log.lock(), ["shard ends", "task ends"]);
-        let owned = others.iter().map(|it| it.count(ShardEvent::Claimed) - it.count(ShardEvent::Ended));
+        let owned = others.iter().map(|it| it.count(WorkEvent::Claimed) - it.count(WorkEvent::Ended));
         assert_eq!(owned.sum::<u64>(), 3);
     });
 }
@@ -179,7 +179,7 @@ fn failing_work_starts_again_after_growing_pauses() {
     check(0..1, async |world: World| {
         let apps = three(&world, |_, _| async { Err("no database".into()) }).await;
         world.sleep(seconds(20)).await;
-        let failures = |app: &App| app.count(ShardEvent::Failed);
+        let failures = |app: &App| app.count(WorkEvent::Failed);
         let before = apps.each_ref().map(failures);
         assert!(before.iter().all(|count| (8..20).contains(count)), "{before:?}");
         world.sleep(seconds(60)).await;

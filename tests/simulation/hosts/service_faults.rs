@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use quorate::hooks::{ShardEvent, shard_events};
+use quorate::hooks::{WorkEvent, work_events};
 use quorate::peer::EnsembleProblem;
 use quorate::recipes::{Config, Leadership, Route, Router, Shard, Shards};
 use quorate::service::{BoxError, ServiceHandle, SessionScope};
@@ -118,7 +118,7 @@ fn job_that_panics_goes_round_the_replicas_and_ends_none() {
         let apps = start(&world, 0..3, Release::JobPanics).await;
         world.sleep(seconds(10)).await;
         for app in &apps {
-            let failures = shard_events(&app.service.node().unwrap(), ShardEvent::JobFailed);
+            let failures = work_events(&app.service.node().unwrap(), WorkEvent::JobFailed);
             assert!((5..=6).contains(&failures), "{failures}");
         }
     });

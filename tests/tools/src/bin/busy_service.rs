@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use futures::executor::block_on;
 use quorate::Server;
-use quorate::hooks::{ShardEvent, shard_events};
+use quorate::hooks::{WorkEvent, work_events};
 use quorate::recipes::{Router, Shards};
 use quorate::service::{BoxError, ServiceHandle, SessionScope, shutdown_signal};
 use quorate::transport::streams::Streams;
@@ -62,7 +62,7 @@ async fn state(service: &ServiceHandle<Router>) -> Result<String, BoxError> {
     let node = service.node()?;
     let (status, ready) = (node.status().await?, u8::from(node.is_ready().await?));
     let votes = u8::from(status.members.member(status.server).is_some_and(|member| member.voting));
-    let [ended, claimed] = [ShardEvent::Ended, ShardEvent::Claimed].map(|event| shard_events(&node, event));
+    let [ended, claimed] = [WorkEvent::Ended, WorkEvent::Claimed].map(|event| work_events(&node, event));
     Ok(format!(
         "ready={ready} votes={votes} epoch={} shards={} ended={ended}",
         status.epoch.number(),

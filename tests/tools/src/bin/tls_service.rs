@@ -15,7 +15,7 @@ use std::time::Duration;
 use std::{fs, io};
 
 use quorate::Server;
-use quorate::hooks::{ShardEvent, shard_events};
+use quorate::hooks::{WorkEvent, work_events};
 use quorate::recipes::{Router, Shard, Shards};
 use quorate::service::{BoxError, ServiceHandle, SessionScope, shutdown_signal};
 use quorate::transport::tcp::{Security, TlsConfig};
@@ -89,8 +89,8 @@ async fn count_shards(service: &ServiceHandle<Router>) -> Result<u64, BoxError> 
     if !node.is_ready().await? {
         return Err("not ready".into());
     }
-    let ended = shard_events(&node, ShardEvent::Ended);
-    Ok(shard_events(&node, ShardEvent::Claimed) - ended)
+    let ended = work_events(&node, WorkEvent::Ended);
+    Ok(work_events(&node, WorkEvent::Claimed) - ended)
 }
 
 async fn count_saved(service: &ServiceHandle<Router>, work: &str) -> Result<usize, BoxError> {
