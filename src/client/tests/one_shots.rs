@@ -9,8 +9,8 @@ use futures::channel::oneshot;
 use futures::{FutureExt as _, StreamExt as _};
 use proptest::prelude::*;
 
-use super::super::machine::{DriverAction, SessionMachine};
 use super::super::queued_call::{CallOutcome, Operation, QueuedCall};
+use super::super::session::{ClientSession, DriverAction};
 use super::super::watch::{Dropped, OneShotWatch};
 use super::super::{ClientError, SessionState};
 use super::world::{event, stat, zxid};
@@ -62,7 +62,7 @@ fn step() -> impl Strategy<Value = Step> {
 
 struct Model {
     dropped: UnboundedReceiver<Dropped>,
-    session: SessionMachine,
+    session: ClientSession,
     position: u32,
     /// The zxid of the last change of each path.
     changed: BTreeMap<&'static str, Zxid>,
@@ -85,7 +85,7 @@ impl Model {
     fn new() -> Self {
         let (sender, dropped) = mpsc::unbounded();
         let mut model = Self {
-            session: SessionMachine::new(Duration::from_secs(10), sender),
+            session: ClientSession::new(Duration::from_secs(10), sender),
             dropped,
             position: 1,
             changed: PATHS.map(|path| (path, zxid(1))).into(),
@@ -230,7 +230,7 @@ impl Model {
             }
         }
         assert_eq!(self.registered, needed);
-        self.session.end(&super::super::machine::error_of(SessionState::Closed));
+        self.session.end(&super::super::session::error_of(SessionState::Closed));
     }
 }
 

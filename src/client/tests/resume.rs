@@ -9,9 +9,9 @@ use futures::channel::mpsc;
 use proptest::prelude::*;
 
 use super::super::WatchItem;
-use super::super::machine::{DriverAction, SessionMachine};
 use super::super::mailbox::Mailbox;
 use super::super::queued_call::{Operation, QueuedCall, WatchStart};
+use super::super::session::{ClientSession, DriverAction};
 use super::super::subscription::Subscription;
 use super::world::{event, zxid};
 
@@ -49,7 +49,7 @@ fn step() -> impl Strategy<Value = Step> {
 }
 
 struct Model {
-    session: SessionMachine,
+    session: ClientSession,
     /// All events. Transaction number n has zxid n.
     history: Vec<WatchEvent>,
     position: u32,
@@ -70,7 +70,7 @@ struct Reader {
 impl Model {
     fn new() -> Self {
         let mut model = Self {
-            session: SessionMachine::new(Duration::from_secs(10), mpsc::unbounded().0),
+            session: ClientSession::new(Duration::from_secs(10), mpsc::unbounded().0),
             history: Vec::new(),
             position: 0,
             watched: false,

@@ -6,7 +6,7 @@ use super::super::ClientError;
 use super::super::queued_call::WatchStart;
 use super::super::subscription::Subscription;
 use super::super::watch::OneShotKind;
-use super::{CallBody, DriverAction, PendingCall, SessionMachine, take_missed, watched_by};
+use super::{CallBody, ClientSession, DriverAction, PendingCall, take_missed, watched_by};
 
 use crate::peer::{Answer, Reply, Request, WatchRequest};
 use crate::types::{
@@ -37,7 +37,7 @@ pub(super) enum Chore {
     Acknowledge,
 }
 
-impl SessionMachine {
+impl ClientSession {
     /// Queues the chores that restore the identities and watches of the previous connection. They are sent before any
     /// call.
     pub(super) fn restore_connection(&mut self) {
