@@ -10,7 +10,7 @@ use crate::watch::EventLimiter;
 
 use super::super::core::Core;
 use super::super::leader_messages::HeartbeatAck;
-use super::super::replica::ApplyOutcome;
+use super::super::state::ApplyOutcome;
 use super::super::{CloseReason, PeerEvent};
 use super::{Clients, local_origin};
 

@@ -43,7 +43,7 @@ fn begin_start(cluster: &mut Cluster, server: u64, program: Program) {
     cluster.stop(sid(server));
     cluster.releases.insert(sid(server), program);
     cluster.start(sid(server));
-    cluster.run_until("it is compared", |c| c.peer(sid(server)).replica.comparison.is_in_full_round());
+    cluster.run_until("it is compared", |c| c.peer(sid(server)).keeper.comparison.is_in_full_round());
 }
 
 fn request_voters(cluster: &mut Cluster, voters: [u64; 3]) {

@@ -15,8 +15,8 @@ use crate::types::{
 };
 
 use super::ReplicatedState;
+use super::replicated::FIRST_LEVEL;
 use super::snapshot::SnapshotWriter;
-use super::state::FIRST_LEVEL;
 
 /// The largest size of a node's name and data together, in bytes. This is half of a snapshot record; the other half is
 /// reserved for the ACL.

@@ -27,7 +27,7 @@ use crate::types::{Lineage, SnapshotChunk, VersionRange, Zxid};
 
 use super::super::comparison::Digest;
 use super::super::levels::MACHINES_LEVEL;
-use super::state::tree_limits;
+use super::replicated::tree_limits;
 use super::{PeerConfig, ReplicatedState, UnsupportedLevel};
 
 /// The first bytes of a snapshot.

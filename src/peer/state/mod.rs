@@ -4,11 +4,11 @@ mod apply_queue;
 mod builder;
 mod machine_tasks;
 mod machines;
+mod replicated;
 mod snapshot;
 mod snapshot_schedule;
 mod snapshot_tasks;
 mod snapshot_transfer;
-mod state;
 
 use crate::consensus::EnsembleProblem;
 use crate::machine::MachineError;
@@ -22,17 +22,17 @@ use snapshot_tasks::SnapshotTasks;
 
 pub(super) use apply_queue::{ApplyQueue, Committed};
 pub(super) use machines::check_program;
-pub(super) use state::ApplyOutcome;
+pub(super) use replicated::ApplyOutcome;
 
 pub(crate) use snapshot::level_of_snapshot;
 
 pub use builder::{BuildError, NodeCopy, SnapshotChunks, StateBuilder};
+pub use replicated::ReplicatedState;
 pub use snapshot::{RestoreError, StateRestore};
-pub use state::ReplicatedState;
 
 /// The part of a peer that maintains the replicated state.
 #[derive(Debug)]
-pub(super) struct Replica {
+pub(super) struct StateKeeper {
     /// The changes of the transaction that was applied last. A scratch buffer, kept to reuse its allocation.
     pub(super) changes: Vec<Change>,
     /// The last zxid that [`replay`](super::Peer::replay) has to apply before the peer has any outputs.
@@ -44,7 +44,7 @@ pub(super) struct Replica {
     pub(super) disk_full: bool,
 }
 
-impl Replica {
+impl StateKeeper {
     pub(super) fn new(core: &Core, replay_to: Zxid) -> Self {
         Self {
             replay_to: Some(replay_to).filter(|last| *last > core.state.applied),
