@@ -1,4 +1,4 @@
-//! Keeps the clients connected during an *interregnum*, the short time between two leaders, if the configuration asks for that.
+//! Keeps the clients connected during the short time between two leaders, if the configuration asks for that.
 //!
 //! # The rules
 //!
@@ -38,9 +38,9 @@ use crate::types::{ClientId, Epoch, ServerId, Time};
 
 use super::Peer;
 
-/// The leader under which a server serves.
+/// The leader and the epoch in which a server serves.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Reign {
+pub(super) struct LeaderEpoch {
     leader: ServerId,
     epoch: Epoch,
     /// Whether the leader logs resumptions. `None` until it has announced that.
@@ -49,53 +49,53 @@ pub(super) struct Reign {
 
 /// The clients that wait for the next leader.
 #[derive(Debug)]
-pub(super) struct Interregnum {
-    previous: Reign,
+pub(super) struct KeptClients {
+    previous: LeaderEpoch,
     /// Each client with the time at which it is closed, the earliest last. Some may have disconnected.
-    kept: Vec<(Time, ClientId)>,
+    deadlines: Vec<(Time, ClientId)>,
 }
 
-impl Reign {
-    /// Returns whether the log has all resumptions from the beginning of this reign to the present one.
+impl LeaderEpoch {
+    /// Returns whether the log has all resumptions from the beginning of this epoch to the present one.
     fn is_recorded_until(self, present: Self) -> bool {
         let is_adjacent = present.epoch == self.epoch || Some(present.epoch) == self.epoch.next();
         is_adjacent && present.logs_resumptions == Some(true)
     }
 }
 
-impl Interregnum {
+impl KeptClients {
     pub(super) fn next_deadline(&self) -> Option<Time> {
-        self.kept.last().map(|(deadline, _)| *deadline)
+        self.deadlines.last().map(|(deadline, _)| *deadline)
     }
 }
 
 impl Peer {
     /// Records that this server serves in `epoch`. A leader that begins its next epoch has already made its announcement.
-    pub(super) fn begin_reign(&mut self, epoch: Epoch) {
+    pub(super) fn record_epoch(&mut self, epoch: Epoch) {
         let own = self.leader.is_some().then_some(self.core.config.keeps_clients);
-        let logs_resumptions = own.or(self.reign.and_then(|reign| reign.logs_resumptions));
-        self.reign =
-            self.core.protocol.zab().leader().map(|leader| Reign { leader, epoch, logs_resumptions });
+        let logs_resumptions = own.or(self.epoch.and_then(|earlier| earlier.logs_resumptions));
+        self.epoch =
+            self.core.protocol.zab().leader().map(|leader| LeaderEpoch { leader, epoch, logs_resumptions });
     }
 
     pub(super) fn handle_announcement(&mut self, logs_resumptions: bool) {
-        if let Some(reign) = &mut self.reign {
-            reign.logs_resumptions = Some(logs_resumptions);
+        if let Some(epoch) = &mut self.epoch {
+            epoch.logs_resumptions = Some(logs_resumptions);
         }
     }
 
-    /// Stops serving, and keeps the clients if that is safe. If the leader is lost before its announcement, the earlier interregnum
-    /// continues. So a failed attempt to join does not extend the clients' time.
+    /// Stops serving, and keeps the clients if that is safe. If the leader is lost before its announcement, the kept clients retain
+    /// their deadlines, so a failed attempt to join does not extend their time.
     pub(super) fn lose_leader(&mut self) {
-        let announced = self.reign.filter(|reign| reign.logs_resumptions.is_some());
+        let announced = self.epoch.filter(|epoch| epoch.logs_resumptions.is_some());
         if let Some(previous) = announced {
             // The clients that still wait have not been checked against this leader.
             self.close_kept_clients();
             if self.core.config.keeps_clients && previous.logs_resumptions == Some(true) {
-                self.interregnum = Some(self.keep_clients(previous));
+                self.kept_clients = Some(self.keep_clients(previous));
             }
         }
-        if self.interregnum.is_none() {
+        if self.kept_clients.is_none() {
             return self.stop_serving();
         }
         self.forget_leader();
@@ -103,14 +103,14 @@ impl Peer {
         self.close_overdue_clients();
     }
 
-    fn keep_clients(&mut self, previous: Reign) -> Interregnum {
+    fn keep_clients(&mut self, previous: LeaderEpoch) -> KeptClients {
         let timing = &self.core.config.timing;
         let end =
             self.core.now.time + timing.read_only_after.map_or(timing.tick, |delay| delay.min(timing.tick));
-        let mut kept: Vec<_> =
+        let mut deadlines: Vec<_> =
             self.clients.keep_all(&self.core).map(|(deadline, client)| (deadline.min(end), client)).collect();
-        kept.sort_unstable_by_key(|client| Reverse(*client));
-        Interregnum { previous, kept }
+        deadlines.sort_unstable_by_key(|client| Reverse(*client));
+        KeptClients { previous, deadlines }
     }
 
     /// Returns whether ZAB has lost the leader, and the clients may be kept once it has reported that.
@@ -124,16 +124,16 @@ impl Peer {
     /// Returns whether ZAB's next output has to wait until the kept clients let this server apply what it has received. A new role
     /// needs the whole state, and so does rule 3.
     pub(super) fn must_apply_first(&self) -> bool {
-        self.interregnum.is_some() && !self.is_serving() && self.has_unfinished()
+        self.kept_clients.is_some() && !self.is_serving() && self.has_unfinished()
     }
 
     /// Lets kept clients continue under the new leader, as far as the step and the leader have capacity. Returns whether it has
     /// handled any.
     pub(super) fn release_kept_clients(&mut self) -> bool {
-        let Some(previous) = self.interregnum.as_ref().map(|interregnum| interregnum.previous) else {
+        let Some(previous) = self.kept_clients.as_ref().map(|kept| kept.previous) else {
             return false;
         };
-        let Some(present) = self.reign.filter(|reign| reign.logs_resumptions.is_some()) else { return false };
+        let Some(present) = self.epoch.filter(|epoch| epoch.logs_resumptions.is_some()) else { return false };
         if !previous.is_recorded_until(present) || !self.accepts_clients() {
             self.close_kept_clients();
             return true;
@@ -141,9 +141,8 @@ impl Peer {
         let are_lost = present.leader != previous.leader;
         let mut any = false;
         while self.has_capacity_for_writes() && !self.keeper.apply_queue.is_step_full(&self.core) {
-            let Some((_, client)) = self.interregnum.as_mut().and_then(|interregnum| interregnum.kept.pop())
-            else {
-                self.interregnum = None;
+            let Some((_, client)) = self.kept_clients.as_mut().and_then(|kept| kept.deadlines.pop()) else {
+                self.kept_clients = None;
                 self.report_heartbeats();
                 return true;
             };
@@ -161,22 +160,22 @@ impl Peer {
     /// Closes the kept clients whose time is over.
     #[inline]
     pub(super) fn close_overdue_clients(&mut self) {
-        let (Some(interregnum), now) = (&mut self.interregnum, self.core.now.time) else { return };
-        while let Some((_, client)) = interregnum.kept.pop_if(|(deadline, _)| *deadline <= now) {
+        let (Some(kept), now) = (&mut self.kept_clients, self.core.now.time) else { return };
+        while let Some((_, client)) = kept.deadlines.pop_if(|(deadline, _)| *deadline <= now) {
             self.clients.close_kept(&mut self.core, client);
         }
-        if interregnum.kept.is_empty() {
+        if kept.deadlines.is_empty() {
             self.close_kept_clients();
         }
     }
 
-    /// Closes all kept clients, and ends the interregnum.
+    /// Closes all kept clients.
     pub(super) fn close_kept_clients(&mut self) {
-        let Some(interregnum) = self.interregnum.take() else { return };
+        let Some(kept) = self.kept_clients.take() else { return };
         if !self.is_serving() {
             return self.close_clients();
         }
-        for (_, client) in interregnum.kept {
+        for (_, client) in kept.deadlines {
             self.clients.close_kept(&mut self.core, client);
         }
     }

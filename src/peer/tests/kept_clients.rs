@@ -206,7 +206,7 @@ fn write_is_repeated_only_once() {
     for leader in [5, 4].map(sid) {
         assert_eq!(cluster.leader(), Some(leader));
         kill(&mut cluster, leader);
-        cluster.run_until("the interregnum ends", |c| c.peer(HERE).accepts_writes());
+        cluster.run_until("the kept clients continue", |c| c.peer(HERE).accepts_writes());
     }
     assert_eq!(
         (executed(&mut cluster), closed(&cluster, client)),
