@@ -72,14 +72,14 @@ impl KeptClients {
 impl Peer {
     /// Records that this server serves in `epoch`. A leader that begins its next epoch has already made its announcement.
     pub(super) fn record_epoch(&mut self, epoch: Epoch) {
-        let own = self.leader.is_some().then_some(self.core.config.keeps_clients);
-        let logs_resumptions = own.or(self.epoch.and_then(|earlier| earlier.logs_resumptions));
-        self.epoch =
+        let own = self.serving.leader.is_some().then_some(self.core.config.keeps_clients);
+        let logs_resumptions = own.or(self.serving.epoch.and_then(|earlier| earlier.logs_resumptions));
+        self.serving.epoch =
             self.core.protocol.zab().leader().map(|leader| LeaderEpoch { leader, epoch, logs_resumptions });
     }
 
     pub(super) fn handle_announcement(&mut self, logs_resumptions: bool) {
-        if let Some(epoch) = &mut self.epoch {
+        if let Some(epoch) = &mut self.serving.epoch {
             epoch.logs_resumptions = Some(logs_resumptions);
         }
     }
@@ -87,7 +87,7 @@ impl Peer {
     /// Stops serving, and keeps the clients if that is safe. If the leader is lost before its announcement, the kept clients retain
     /// their deadlines, so a failed attempt to join does not extend their time.
     pub(super) fn lose_leader(&mut self) {
-        let announced = self.epoch.filter(|epoch| epoch.logs_resumptions.is_some());
+        let announced = self.serving.epoch.filter(|epoch| epoch.logs_resumptions.is_some());
         if let Some(previous) = announced {
             // The clients that still wait have not been checked against this leader.
             self.close_kept_clients();
@@ -117,7 +117,7 @@ impl Peer {
     pub(super) fn is_losing_leader(&self) -> bool {
         self.core.config.keeps_clients
             && self.is_serving()
-            && self.leader.is_none()
+            && self.serving.leader.is_none()
             && !self.core.protocol.zab().is_synced()
     }
 
@@ -133,7 +133,9 @@ impl Peer {
         let Some(previous) = self.kept_clients.as_ref().map(|kept| kept.previous) else {
             return false;
         };
-        let Some(present) = self.epoch.filter(|epoch| epoch.logs_resumptions.is_some()) else { return false };
+        let Some(present) = self.serving.epoch.filter(|epoch| epoch.logs_resumptions.is_some()) else {
+            return false;
+        };
         if !previous.is_recorded_until(present) || !self.accepts_clients() {
             self.close_kept_clients();
             return true;
