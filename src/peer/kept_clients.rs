@@ -153,7 +153,7 @@ impl Peer {
                 None => self.clients.close_kept(&mut self.core, client),
             }
             self.release_requests(client);
-            self.core.work_done += 1;
+            self.core.count_work(1);
             any = true;
         }
         any

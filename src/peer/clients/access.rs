@@ -99,7 +99,7 @@ impl Clients {
         }
         interrupted.retain(|client| self.access.resuming.contains(client));
         changes.into_iter().for_each(|change| self.access.push(change));
-        core.work_done += checks as u64;
+        core.count_work(checks as u64);
         for client in interrupted {
             self.close(core, client, CloseReason::NotServing);
         }

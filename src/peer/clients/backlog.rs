@@ -99,7 +99,7 @@ impl Clients {
     /// Removes watches of disconnected clients. `paths` limits how many paths are cleaned up. Returns how many were.
     fn clean_up_watches(&mut self, core: &mut Core, paths: usize) -> u64 {
         let removed = (paths - self.watches.clean_up(paths)) as u64;
-        core.work_done += removed;
+        core.count_work(removed);
         removed
     }
 

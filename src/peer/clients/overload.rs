@@ -67,7 +67,7 @@ impl Clients {
     pub(in crate::peer) fn continue_pending_events(&mut self, core: &mut Core) {
         let Some(mut pending) = self.pending_events.take() else { return };
         if let Some(visited) = pending.limiter.visit_next(&mut self.watches) {
-            core.work_done += 1 + (visited / WATCHERS_PER_VISIT) as u64;
+            core.count_work(1 + (visited / WATCHERS_PER_VISIT) as u64);
             self.pending_events = Some(pending);
             return;
         }

@@ -39,7 +39,7 @@ impl Clients {
         };
         let watchers =
             self.watches.fire(changes, &mut permits, &mut |clients, event| lists.push(clients, event));
-        core.work_done += watchers as u64;
+        core.count_work(watchers as u64);
         lists.finish(|client, events| {
             self.watch_load.count(applied, client, events.len());
             core.outputs.push_back(Output::WatchEvents { client, events });
@@ -162,7 +162,7 @@ impl Clients {
             &mut events,
         );
         if !events.is_empty() {
-            core.work_done += events.len() as u64;
+            core.count_work(events.len() as u64);
             let events = events.into_iter().map(|(_, event)| event).collect();
             core.outputs.push_back(Output::WatchEvents { client, events });
         }
