@@ -9,7 +9,7 @@ use crate::types::{Time, Zxid};
 
 use super::super::Halt;
 use super::super::core::Core;
-use super::startup::Startup;
+use super::super::machines::Startup;
 use super::summary::{Finding, Scope, Summary};
 use super::wire;
 

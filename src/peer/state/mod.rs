@@ -2,8 +2,6 @@
 
 mod apply_queue;
 mod builder;
-mod machine_tasks;
-mod machines;
 mod replicated;
 mod snapshot;
 mod snapshot_schedule;
@@ -16,12 +14,12 @@ use crate::types::{Change, EntryKind, Time, Txn, Zxid};
 
 use super::comparison::LocalComparison;
 use super::core::Core;
+use super::machines::ends_version;
 use super::{PeerConfig, PeerEvent, UnsupportedLevel};
 
 use snapshot_tasks::SnapshotTasks;
 
 pub(super) use apply_queue::{ApplyQueue, Committed};
-pub(super) use machines::check_program;
 pub(super) use replicated::ApplyOutcome;
 
 pub(crate) use snapshot::level_of_snapshot;
@@ -68,7 +66,7 @@ impl StateKeeper {
         committed: &Committed,
     ) -> Result<ApplyOutcome, MachineError> {
         let Committed { zxid, kind, ref transaction, len } = *committed;
-        let ends_version = core.state.ends_version(kind, &transaction.txn);
+        let ends_version = ends_version(&core.state.machines, kind, &transaction.txn);
         let mut outcome = core.state.apply_entry(zxid, kind, transaction, &mut self.changes);
         if let Err(error) = &outcome {
             let startup = &mut self.comparison.startup;

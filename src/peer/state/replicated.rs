@@ -1,4 +1,4 @@
-use crate::machine::{Context, Installed, MachineError, NODES};
+use crate::machine::{Context, Installed, MachineError, NODES, hold_mark};
 use crate::session::{Sessions, WriteStatus};
 use crate::tree::{Tree, TreeLimits};
 use crate::types::{
@@ -7,6 +7,7 @@ use crate::types::{
 };
 
 use super::super::comparison::{Digest, Summary};
+use super::super::machines::Applier;
 use super::super::{Limits, PeerConfig};
 
 /// The feature level of a new ensemble.
@@ -98,6 +99,14 @@ impl ReplicatedState {
         self.tree.is_intact() && self.sessions.is_intact()
     }
 
+    /// Returns whether this program has a held version that has got commands. The program before may return, and has to
+    /// [pass over](super::super::machines::Startup::pass_over) those commands unless a snapshot covers them.
+    pub(in crate::peer) fn may_go_back(&self) -> bool {
+        self.machines
+            .upgradable()
+            .any(|(name, version)| self.tree.lookup(&hold_mark(name, version)).is_some())
+    }
+
     /// Applies the transaction at `zxid`, which must be the next one after `applied`.
     ///
     /// # Errors
@@ -111,16 +120,17 @@ impl ReplicatedState {
         changes: &mut Vec<Change>,
     ) -> Result<ApplyOutcome, MachineError> {
         let at = Context::new(zxid, transaction.session, transaction.time);
+        let mut applier = Applier { machines: &mut self.machines, tree: &mut self.tree, changes, at };
         match (kind, &transaction.txn) {
             (EntryKind::Command, txn) => {
-                let result = self.execute(&at, txn, changes)?;
+                let result = applier.execute(txn)?;
                 self.applied = zxid;
                 return Ok(self.record(zxid, transaction, result));
             }
             (EntryKind::Install | EntryKind::Continue | EntryKind::Remove, txn) => {
-                self.change_machine(&at, kind, txn)?
+                applier.change_machine(kind, txn)?
             }
-            (EntryKind::Plain, Txn::CloseSession { .. }) => self.end_session_in_machines(&at, changes)?,
+            (EntryKind::Plain, Txn::CloseSession { .. }) => applier.end_session()?,
             (EntryKind::Plain, _) => {}
         }
         Ok(self.apply(zxid, transaction, changes))

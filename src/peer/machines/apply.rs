@@ -1,43 +1,42 @@
 //! Passes transactions to the host's machines.
 
 use crate::codec;
-use crate::machine::{Context, MachineError, Machines, Rules, hold_mark, name_in, node_of};
-use crate::tree::Revision;
+use crate::machine::{Context, Installed, MachineError, Machines, Rules, name_in, node_of};
+use crate::tree::{Revision, Tree};
 use crate::types::{
     Change, EntryKind, ErrorCode, Recovered, Refusal, Transaction, Txn, WriteResult, ZnodePath,
 };
 
-use super::ReplicatedState;
+/// The parts of the replicated state that one entry changes, as far as it concerns the machines.
+pub(in crate::peer) struct Applier<'a> {
+    pub(in crate::peer) machines: &'a mut Installed,
+    pub(in crate::peer) tree: &'a mut Tree,
+    pub(in crate::peer) changes: &'a mut Vec<Change>,
+    pub(in crate::peer) at: Context,
+}
 
-impl ReplicatedState {
+impl Applier<'_> {
     /// Executes the command that `txn` sets as the data of a machine's node.
-    pub(super) fn execute(
+    pub(in crate::peer) fn execute(
         &mut self,
-        at: &Context,
         txn: &Txn,
-        changes: &mut Vec<Change>,
     ) -> Result<Result<WriteResult, Refusal>, MachineError> {
         let Txn::SetData { path, data: Some(command), version } = txn else {
             return Ok(Err(ErrorCode::BadArguments.into()));
         };
         let name = name_in(path.as_str()).unwrap_or_default();
-        let outcome = self.machines.execute(name, command, Rules::from_version(*version), at)?;
+        let outcome = self.machines.execute(name, command, Rules::from_version(*version), &self.at)?;
         if let Some(version) = self.machines.version(name) {
-            self.touch(path, version, at, changes);
+            self.touch(path, version);
         }
         Ok(outcome.map(WriteResult::Replied).map_err(Refusal::from))
     }
 
     /// Puts a version of a machine into effect, or removes the machine.
-    pub(super) fn change_machine(
-        &mut self,
-        at: &Context,
-        kind: EntryKind,
-        txn: &Txn,
-    ) -> Result<(), MachineError> {
+    pub(in crate::peer) fn change_machine(&mut self, kind: EntryKind, txn: &Txn) -> Result<(), MachineError> {
         match changed_by(txn) {
             Some((name, Some(version))) => {
-                self.machines.install(name, version, kind == EntryKind::Continue, at.zxid)?
+                self.machines.install(name, version, kind == EntryKind::Continue, self.at.zxid)?
             }
             Some((name, None)) => self.machines.remove(name),
             None => {}
@@ -45,38 +44,27 @@ impl ReplicatedState {
         Ok(())
     }
 
-    /// Returns whether an entry that is not applied yet ends a version of a machine.
-    pub(super) fn ends_version(&self, kind: EntryKind, txn: &Txn) -> bool {
-        matches!(kind, EntryKind::Install | EntryKind::Continue | EntryKind::Remove)
-            && changed_by(txn).is_some_and(|(name, _)| self.machines.version(name).is_some())
-    }
-
-    /// Returns whether this program has a held version that has got commands. The program before may return, and has to
-    /// [pass over](super::StartCheck) those commands unless a snapshot covers them.
-    pub(in crate::peer) fn may_go_back(&self) -> bool {
-        self.machines
-            .upgradable()
-            .any(|(name, version)| self.tree.lookup(&hold_mark(name, version)).is_some())
-    }
-
-    pub(super) fn end_session_in_machines(
-        &mut self,
-        at: &Context,
-        changes: &mut Vec<Change>,
-    ) -> Result<(), MachineError> {
-        for (name, version) in self.machines.end_session(at)? {
+    pub(in crate::peer) fn end_session(&mut self) -> Result<(), MachineError> {
+        for (name, version) in self.machines.end_session(&self.at)? {
             if let Ok(node) = ZnodePath::parse(node_of(&name)) {
-                self.touch(&node, version, at, changes);
+                self.touch(&node, version);
             }
         }
         Ok(())
     }
 
     /// Marks a machine's node as changed, which fires its watches.
-    fn touch(&mut self, path: &ZnodePath, version: u16, at: &Context, changes: &mut Vec<Change>) {
+    fn touch(&mut self, path: &ZnodePath, version: u16) {
         // The node is missing only if a client had created it before, and as one that expires.
-        self.tree.touch(path, Revision { mzxid: at.zxid, mtime: at.time, version: version.into() }, changes);
+        let revision = Revision { mzxid: self.at.zxid, mtime: self.at.time, version: version.into() };
+        self.tree.touch(path, revision, self.changes);
     }
+}
+
+/// Returns whether an entry that is not applied yet ends a version of a machine.
+pub(in crate::peer) fn ends_version(machines: &Installed, kind: EntryKind, txn: &Txn) -> bool {
+    matches!(kind, EntryKind::Install | EntryKind::Continue | EntryKind::Remove)
+        && changed_by(txn).is_some_and(|(name, _)| machines.version(name).is_some())
 }
 
 /// Checks that the program has the machines that the committed entries in `recovered` put into effect. They are applied only
