@@ -1,4 +1,4 @@
-//! The log entry that records which connection has resumed a session, for [kept clients](super::kept_clients).
+//! The log entry that records which connection has resumed a session, for [kept clients](super::steps::kept_clients).
 //!
 //! It has the form of a refused write, so it changes no state, and every release can read it. No write is ever logged with this code.
 

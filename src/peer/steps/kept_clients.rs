@@ -8,7 +8,7 @@
 //!    names the connection and the request that caused it, so clients need not number their writes.
 //! 3. Once the server is synced with a *different* leader, it repeats the writes that have no answer, in order and only once.
 //! 4. A leader gives a session without an owner to the first connection that writes.
-//! 5. A leader [logs each resumption](super::resumption) of a session, and grants it only after that entry is committed. A kept
+//! 5. A leader [logs each resumption](super::super::resumption) of a session, and grants it only after that entry is committed. A kept
 //!    connection that such an entry has superseded forwards nothing, and is closed.
 //! 6. A kept client is closed after one tick, before read-only mode begins, or two thirds of its timeout after its last confirmed
 //!    heartbeat, whichever comes first. So it has time to find another server.
@@ -36,11 +36,11 @@ use std::cmp::Reverse;
 
 use crate::types::{ClientId, Epoch, ServerId, Time};
 
-use super::Peer;
+use super::super::Peer;
 
 /// The leader and the epoch in which a server serves.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct LeaderEpoch {
+pub(in crate::peer) struct LeaderEpoch {
     leader: ServerId,
     epoch: Epoch,
     /// Whether the leader logs resumptions. `None` until it has announced that.
@@ -49,7 +49,7 @@ pub(super) struct LeaderEpoch {
 
 /// The clients that wait for the next leader.
 #[derive(Debug)]
-pub(super) struct KeptClients {
+pub(in crate::peer) struct KeptClients {
     previous: LeaderEpoch,
     /// Each client with the time at which it is closed, the earliest last. Some may have disconnected.
     deadlines: Vec<(Time, ClientId)>,
@@ -64,7 +64,7 @@ impl LeaderEpoch {
 }
 
 impl KeptClients {
-    pub(super) fn next_deadline(&self) -> Option<Time> {
+    pub(in crate::peer) fn next_deadline(&self) -> Option<Time> {
         self.deadlines.last().map(|(deadline, _)| *deadline)
     }
 }
@@ -161,7 +161,7 @@ impl Peer {
 
     /// Closes the kept clients whose time is over.
     #[inline]
-    pub(super) fn close_overdue_clients(&mut self) {
+    pub(in crate::peer) fn close_overdue_clients(&mut self) {
         let (Some(kept), now) = (&mut self.kept_clients, self.core.now.time) else { return };
         while let Some((_, client)) = kept.deadlines.pop_if(|(deadline, _)| *deadline <= now) {
             self.clients.close_kept(&mut self.core, client);

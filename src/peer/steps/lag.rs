@@ -3,11 +3,11 @@
 
 use crate::types::{Time, Zxid};
 
-use super::core::Core;
+use super::super::core::Core;
 
 /// Measures how long this server takes to apply what the leader has committed.
 #[derive(Debug, Default)]
-pub(super) struct Lag {
+pub(in crate::peer) struct Lag {
     /// A commit point of the leader that may not be applied yet, and since when it is known.
     awaited: Option<(Zxid, Time)>,
     is_far: bool,
@@ -15,7 +15,7 @@ pub(super) struct Lag {
 }
 
 impl Lag {
-    pub(super) fn new(core: &Core) -> Self {
+    pub(in crate::peer) fn new(core: &Core) -> Self {
         Self { loses_writes: core.protocol.loses_writes(), ..Self::default() }
     }
 

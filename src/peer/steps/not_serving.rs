@@ -3,7 +3,7 @@ use thiserror::Error;
 use crate::election::{MissingVoters, Servers};
 use crate::types::ServerId;
 
-use super::EnsembleProblem;
+use super::super::EnsembleProblem;
 
 /// Why a server accepts no clients. Its readiness check, its problems, its metrics and its log all give this reason.
 #[derive(Clone, PartialEq, Eq, Debug, Error)]
@@ -60,7 +60,7 @@ pub(crate) enum NotServing {
 
 /// What a server has learned in its attempts to lead or to join a leader.
 #[derive(Debug, Default)]
-pub(super) struct Attempts {
+pub(in crate::peer) struct Attempts {
     steps: u64,
     /// The voters that were missing acknowledged writes when this server tried to lead, since the last progress.
     with_lost_writes: Vec<ServerId>,
@@ -90,7 +90,7 @@ impl Attempts {
         }
     }
 
-    pub(super) const fn steps(&self) -> u64 {
+    pub(in crate::peer) const fn steps(&self) -> u64 {
         self.steps
     }
 

@@ -1,0 +1,28 @@
+//! What a [`Peer`](super::Peer) does in a step: it calls its modules, and passes data between them.
+//!
+//! | file | contents |
+//! |---|---|
+//! | `protocol` | the main loop; messages, and the outputs of the election and of ZAB |
+//! | `deliver` | committed transactions |
+//! | `leader_link` | requests to the leader, and its replies |
+//! | `serving`, `not_serving` | what a server does while it has a leader; which requests it has capacity for; why it accepts no clients |
+//! | `lag` | whether a learner is too far behind to serve, or cannot write |
+//! | `kept_clients` | how clients stay connected between two leaders |
+//!
+//! `comparison/steps` and `machines/answers` do the same for their own modules.
+
+mod deliver;
+mod kept_clients;
+mod lag;
+mod leader_link;
+mod not_serving;
+mod protocol;
+mod serving;
+
+pub(super) use kept_clients::{KeptClients, LeaderEpoch};
+pub(super) use lag::Lag;
+pub(super) use not_serving::Attempts;
+pub(super) use protocol::PendingNotices;
+
+pub(crate) use deliver::{DecodedEntries, level_of_entry};
+pub(crate) use not_serving::{NotServing, Progress};
