@@ -1,12 +1,11 @@
 //! Writes old data into any empty storage, as the copy from which a new ensemble is bootstrapped.
 
-use twox_hash::XxHash3_64;
-
 use super::{BackupError, FoundingOptions};
 
 use crate::consensus::epoch_by_clock;
 use crate::node::StatePart;
 use crate::storage::{Storage, StorageError};
+use crate::types::hash::xxh3_seeded;
 use crate::types::{
     DiskState, EnsembleId, EntryId, Epoch, LogEntry, LogOp, Membership, Recovered, VoterList, WallTime,
     WriteBatch, Zxid,
@@ -55,7 +54,7 @@ impl CopyWriter {
         let op = match part {
             StatePart::Snapshot(chunk) => {
                 let (zxid, is_last) = (chunk.zxid, chunk.last);
-                self.history = XxHash3_64::oneshot_with_seed(self.history, &chunk.bytes);
+                self.history = xxh3_seeded(self.history, &chunk.bytes);
                 storage.save_snapshot(chunk).await?;
                 if !is_last {
                     return Ok(());
@@ -102,7 +101,7 @@ impl CopyWriter {
             return Err(StorageError::Refused(problem).into());
         }
         check_min_epoch(founding)?;
-        let hash = XxHash3_64::oneshot_with_seed(self.history, &self.tip.as_u64().to_be_bytes());
+        let hash = xxh3_seeded(self.history, &self.tip.as_u64().to_be_bytes());
         let follows_clock =
             founding.epoch_seen_at.is_some_and(|time| follows_clock(epoch.max(self.tip.epoch()), time));
         let skip =

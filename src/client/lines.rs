@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 
 use parking_lot::Mutex;
-use xxhash_rust::xxh3::xxh3_64;
 
 use super::Client;
 
+use crate::types::hash::xxh3;
 use crate::types::{PathError, Time, ZnodePath};
 
 /// The parent of all lines. Below or beside the contended node, a line would need further permissions, make deletes fail, and
@@ -33,7 +33,7 @@ impl Client {
             Some(root) if contended.is_root() => (LINES_IN_CHROOT, root.to_string()),
             Some(root) => (LINES_IN_CHROOT, format!("{root}{contended}")),
         };
-        ZnodePath::parse(format!("{parent}/{:016x}", xxh3_64(whole_path.as_bytes())))
+        ZnodePath::parse(format!("{parent}/{:016x}", xxh3(whole_path.as_bytes())))
     }
 
     /// Records that a call waits in `line` while `first` has the turn. Returns when the earliest such call began to wait.

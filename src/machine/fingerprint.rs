@@ -6,7 +6,8 @@ use std::fmt::Display;
 
 use serde::ser::{self, Serialize};
 use thiserror::Error;
-use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+use crate::types::hash::xxh3_seeded;
 
 /// MessagePack's `nil`.
 const NIL: u8 = 0xc0;
@@ -18,7 +19,7 @@ pub(super) fn fingerprint(value: &(impl Serialize + ?Sized)) -> Result<u64, Unha
 
 /// Returns a hash of two hashes, in this order.
 pub(super) fn chain(first: u64, second: u64) -> u64 {
-    xxh3_64_with_seed(&second.to_le_bytes(), first)
+    xxh3_seeded(first, &second.to_le_bytes())
 }
 
 /// Returns whether a collection is a hash set. serde's data model has no sets, but passes the collection itself to `collect_seq`.
@@ -50,7 +51,7 @@ struct Unordered {
 
 impl Hasher {
     fn bytes(self, bytes: &[u8]) -> u64 {
-        xxh3_64_with_seed(bytes, self.0)
+        xxh3_seeded(self.0, bytes)
     }
 
     fn named(self, name: &str) -> Self {

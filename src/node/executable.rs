@@ -4,7 +4,7 @@ use std::fs::File;
 use std::io::{self, Read as _};
 use std::sync::LazyLock;
 
-use twox_hash::XxHash3_64;
+use crate::types::hash::xxh3_seeded;
 
 /// How many bytes are hashed. The start of an executable has the linker's id of the build, and the sizes of all its parts.
 const HASHED_LEN: u64 = 1 << 20;
@@ -20,5 +20,5 @@ fn read_hash() -> io::Result<u64> {
     let file = File::open("/proc/self/exe").or_else(|_| File::open(std::env::current_exe()?))?;
     let (len, mut start) = (file.metadata()?.len(), Vec::new());
     file.take(HASHED_LEN).read_to_end(&mut start)?;
-    Ok(XxHash3_64::oneshot_with_seed(len, &start))
+    Ok(xxh3_seeded(len, &start))
 }

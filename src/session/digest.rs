@@ -2,9 +2,8 @@
 //!
 //! Replicas compare the digest, and snapshots contain it. So a change here is a change of format.
 
-use twox_hash::XxHash3_64;
-
 use crate::codec;
+use crate::types::hash::{xxh3, xxh3_seeded};
 use crate::types::{Password, Refusal, RequestId, SessionId, Stat, WriteResult, Zxid};
 
 /// Returns the digest of a session without its answers.
@@ -15,18 +14,18 @@ pub(super) fn session_digest(id: SessionId, timeout_millis: u32, password: &Pass
     head.copy_from_slice(&id.as_u64().to_le_bytes());
     middle.copy_from_slice(&timeout_millis.to_le_bytes());
     tail.copy_from_slice(password.as_bytes());
-    XxHash3_64::oneshot(&bytes)
+    xxh3(&bytes)
 }
 
 /// Combines the digest of a session's answers with the session's id, so that equal answers in two sessions hash
 /// differently.
 pub(super) fn answers_digest(id: SessionId, answers: u64) -> u64 {
-    XxHash3_64::oneshot_with_seed(id.as_u64(), &answers.to_le_bytes())
+    xxh3_seeded(id.as_u64(), &answers.to_le_bytes())
 }
 
 /// Returns the digest of two request ids: the last applied one, and the one below which all answers are acknowledged.
 pub(super) fn numbers_digest(last: RequestId, acknowledged: RequestId) -> u64 {
-    XxHash3_64::oneshot([last, acknowledged].map(|number| number.number().to_le_bytes()).as_flattened())
+    xxh3([last, acknowledged].map(|number| number.number().to_le_bytes()).as_flattened())
 }
 
 /// Returns the digest of an answer, and its size in bytes. `scratch` is a reusable buffer.
@@ -49,7 +48,7 @@ pub(super) fn answer_digest(
         }
     }
     let unhashed = if let Ok(WriteResult::Replied(reply)) = answer { reply.bytes.len() } else { 0 };
-    (XxHash3_64::oneshot(scratch), scratch.len() + unhashed)
+    (xxh3(scratch), scratch.len() + unhashed)
 }
 
 fn put_result(out: &mut Vec<u8>, result: &WriteResult) {

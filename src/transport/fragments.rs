@@ -7,10 +7,10 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
-use twox_hash::XxHash3_64;
 
 use super::Transport;
 use crate::codec::{self, HEADER_LEN, MAX_BODY_LEN};
+use crate::types::hash::xxh3;
 use crate::types::{Lane, ServerId};
 
 /// The first byte in the body of a fragment. No encoded message begins with it.
@@ -144,7 +144,7 @@ impl Incomplete {
         partial.len -= partial.pieces.insert(offset, bytes).map_or(0, |repeated| repeated.len());
         if partial.len >= frame.len.min(HEADER_LEN + MAX_BODY_LEN) {
             let whole = Vec::from_iter(partial.pieces.into_values()).concat();
-            return (XxHash3_64::oneshot(&whole) == frame.hash).then(|| whole.into());
+            return (xxh3(&whole) == frame.hash).then(|| whole.into());
         }
         self.0.push_back(partial);
         self.enforce_limits(from);
@@ -197,8 +197,7 @@ fn is_fragment(message: &[u8]) -> bool {
 }
 
 fn split(whole: &Bytes, lane: Lane, max_len: usize) -> impl Iterator<Item = Bytes> {
-    let (frame, step) =
-        (FrameId { lane, len: whole.len(), hash: XxHash3_64::oneshot(whole) }, max_len - OVERHEAD);
+    let (frame, step) = (FrameId { lane, len: whole.len(), hash: xxh3(whole) }, max_len - OVERHEAD);
     whole.chunks(step).enumerate().filter_map(move |(index, piece)| {
         codec::encode_frame(&Fragment {
             mark: MARK,

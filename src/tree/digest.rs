@@ -5,10 +5,8 @@
 //! Replicas compare the digest, and snapshots contain it. Changing how the digest is computed therefore changes the wire
 //! and snapshot formats.
 
-use twox_hash::XxHash3_64;
-use xxhash_rust::xxh3::xxh3_64;
-
 use crate::types::Acl;
+use crate::types::hash::xxh3;
 
 use super::node::Node;
 use super::slab::Slab;
@@ -20,7 +18,7 @@ const ROOT_KEY: u64 = 0x7175_6f72_6174_6531;
 #[inline]
 pub(super) fn key(slab: &Slab, node: &Node) -> u64 {
     match slab.parent_of(node).and_then(Node::children) {
-        Some(siblings) => words(&[siblings.parent_key, xxh3_64(node.name_bytes())]),
+        Some(siblings) => words(&[siblings.parent_key, xxh3(node.name_bytes())]),
         None => ROOT_KEY,
     }
 }
@@ -37,7 +35,7 @@ fn content_hash(node: &Node, key: u64) -> u64 {
     if node.below_quota {
         return 0;
     }
-    let data = node.data().map(XxHash3_64::oneshot);
+    let data = node.data().map(xxh3);
     words(&[key, node.revision().mzxid.as_u64(), u64::from(data.is_some()), data.unwrap_or(u64::MAX)])
 }
 
@@ -74,9 +72,9 @@ pub(super) fn acl_hash(acl: &Acl) -> u64 {
             bytes.extend_from_slice(text.as_bytes());
         }
     }
-    XxHash3_64::oneshot(&bytes)
+    xxh3(&bytes)
 }
 
 fn words<const N: usize>(words: &[u64; N]) -> u64 {
-    xxh3_64(words.map(u64::to_le_bytes).as_flattened())
+    xxh3(words.map(u64::to_le_bytes).as_flattened())
 }

@@ -1,8 +1,8 @@
 use hashbrown::hash_table::{Entry, HashTable};
-use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::node::NodeId;
 use super::slab::Slab;
+use crate::types::hash::xxh3_seeded;
 
 /// The index is sharded into 2^6 hash tables, so that resizing one table never takes long.
 const SHARD_BITS: u32 = 6;
@@ -68,7 +68,7 @@ impl NameIndex {
 
     fn place(&self, parent: NodeId, name: &[u8]) -> (usize, u32) {
         let seed = self.seed ^ u64::from(parent.0).wrapping_mul(0x9e37_79b9_7f4a_7c15);
-        let hash = xxh3_64_with_seed(name, seed);
+        let hash = xxh3_seeded(seed, name);
         ((hash >> (64 - SHARD_BITS)) as usize, hash as u32)
     }
 }

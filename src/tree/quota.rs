@@ -3,9 +3,9 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use hashbrown::HashTable;
 use hashbrown::hash_table::Entry;
-use twox_hash::XxHash3_64;
 
 use crate::types::ErrorCode;
+use crate::types::hash::xxh3_seeded;
 
 /// The subtree that contains the quotas.
 pub(super) const ROOT: &str = "/zookeeper/quota";
@@ -126,7 +126,7 @@ pub(super) fn quota_keys(seed: u64, path: &str) -> impl Iterator<Item = (&str, u
     let mut key = seed;
     let elements = path.split('/').filter(move |element| !is_zookeeper && !element.is_empty());
     root.into_iter().chain(elements.map(move |element| {
-        key = XxHash3_64::oneshot_with_seed(key, element.as_bytes());
+        key = xxh3_seeded(key, element.as_bytes());
         (element, key)
     }))
 }

@@ -3,8 +3,8 @@ use std::iter::successors;
 use std::net::IpAddr;
 
 use hashbrown::{DefaultHashBuilder, HashTable};
-use twox_hash::XxHash3_64;
 
+use super::hash::{xxh3, xxh3_seeded};
 use super::network::Network;
 use super::{Identity, Permissions};
 
@@ -139,6 +139,6 @@ impl AclIndex {
 }
 
 fn hash(identity: &Identity) -> u64 {
-    let scheme = XxHash3_64::oneshot(identity.scheme.as_bytes());
-    XxHash3_64::oneshot_with_seed(scheme, identity.id.as_bytes())
+    let scheme = xxh3(identity.scheme.as_bytes());
+    xxh3_seeded(scheme, identity.id.as_bytes())
 }

@@ -9,12 +9,12 @@ use std::fmt::Display;
 
 use serde::ser::{self, Serialize};
 use thiserror::Error;
-use xxhash_rust::xxh3::xxh3_64;
 
 use super::super::fingerprint::is_hash_set;
 use super::MAX_DEPTH;
 use super::fields::{Field, FieldHashes};
 use super::numbers::{self, Ordinary};
+use crate::types::hash::xxh3;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Survey {
@@ -136,7 +136,7 @@ const fn mix(first: u64, second: u64) -> u64 {
 
 #[inline]
 fn hash(bytes: impl AsRef<[u8]>) -> u64 {
-    if bytes.as_ref().is_empty() { 0 } else { xxh3_64(bytes.as_ref()) }
+    if bytes.as_ref().is_empty() { 0 } else { xxh3(bytes.as_ref()) }
 }
 
 /// Returns a number for the name of a kind of value.

@@ -352,7 +352,7 @@ fn order_counts_for_a_list_beside_a_set_and_within_a_map() {
 fn field_hashes_are_unchanged() {
     let value = (Tree::Leaf { size: 1 }, vec![Some(-1.5), None], BTreeMap::from([("a".to_owned(), 2)]));
     assert_eq!(
-        xxhash_rust::xxh3::xxh3_64(&crate::codec::encode(&fields(value)).unwrap()),
+        crate::types::hash::xxh3(&crate::codec::encode(&fields(value)).unwrap()),
         444_883_547_737_122_905
     );
 }

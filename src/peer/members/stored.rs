@@ -4,8 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt::{self, Write as _};
 use std::sync::Arc;
 
-use twox_hash::XxHash3_64;
-
+use crate::types::hash::xxh3;
 use crate::types::{EnsembleId, Epoch, ServerId, Zxid};
 
 use super::Ensemble;
@@ -101,14 +100,14 @@ impl fmt::Display for Configuration {
 
 /// Returns the hash of a server's configured member list, used to detect whether the list was edited.
 pub(in crate::peer) fn hash_of(list: &Ensemble) -> u64 {
-    XxHash3_64::oneshot(list.to_hashed().as_bytes())
+    xxh3(list.to_hashed().as_bytes())
 }
 
 /// Returns a hash of the members, their roles, and the addresses at which they reach each other. Unlike [`hash_of`], it
 /// ignores the other ports, because a command and a configuration file often differ in those.
 pub(in crate::peer) fn fingerprint(list: &Ensemble) -> u64 {
     let lines = addresses(list).into_iter().map(|(server, address)| format!("\n{server}={address}"));
-    XxHash3_64::oneshot((list.without_addresses().to_hashed() + &lines.collect::<String>()).as_bytes())
+    xxh3((list.without_addresses().to_hashed() + &lines.collect::<String>()).as_bytes())
 }
 
 pub(in crate::peer) fn addresses(ensemble: &Ensemble) -> BTreeMap<ServerId, String> {

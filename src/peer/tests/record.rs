@@ -2,10 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use twox_hash::XxHash3_64;
-
 use crate::codec;
 use crate::peer::{Message, Output};
+use crate::types::hash::xxh3_seeded;
 use crate::types::{LogOp, ServerId, Time};
 use crate::zab::Body;
 
@@ -62,7 +61,7 @@ impl Record {
     }
 
     fn add(&mut self, bytes: &[u8]) {
-        self.hash = XxHash3_64::oneshot_with_seed(self.hash.wrapping_add(bytes.len() as u64), bytes);
+        self.hash = xxh3_seeded(self.hash.wrapping_add(bytes.len() as u64), bytes);
     }
 }
 

@@ -7,13 +7,13 @@ use std::time::Duration;
 
 use futures::FutureExt as _;
 use futures::future::{Either, select};
-use twox_hash::XxHash3_64;
 
 use super::super::RecipeError;
 use super::super::sessions::{ENDING_PATIENCE, give_up};
 use super::{HAND_OVER_LIMIT, Shard, Shards, strategy, target};
 use crate::client::{Client, WorkEvent};
 use crate::types::ZnodePath;
+use crate::types::hash::xxh3;
 
 impl Shards {
     /// The largest number of shards. The target for that many still fits into a node.
@@ -29,7 +29,7 @@ impl Shards {
             return Err(RecipeError::ShardCount { count, max: Self::MAX_COUNT });
         }
         let (client, path) = (client.without_timeout(), ZnodePath::parse(path)?);
-        let seed = XxHash3_64::oneshot(path.as_str().as_bytes());
+        let seed = xxh3(path.as_str().as_bytes());
         Ok(Self {
             client,
             path,
@@ -128,6 +128,6 @@ impl Shards {
     /// Returns the number of the shard for a key: its 64-bit XXH3 hash, modulo the count. This never changes.
     #[must_use]
     pub fn shard_of(&self, key: impl AsRef<[u8]>) -> u32 {
-        (XxHash3_64::oneshot(key.as_ref()) % u64::from(self.count)) as u32
+        (xxh3(key.as_ref()) % u64::from(self.count)) as u32
     }
 }

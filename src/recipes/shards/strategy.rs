@@ -1,6 +1,6 @@
 use std::cmp::Reverse;
 
-use twox_hash::XxHash3_64;
+use crate::types::hash::xxh3_seeded;
 
 /// A [strategy](super::Shards::strategy) for shards. The members' counts differ by at most one, and no assignment
 /// with that property moves fewer shards.
@@ -11,7 +11,7 @@ pub fn balance(members: &[String], owners: &[Option<usize>]) -> Vec<usize> {
 
 /// Like [`balance`], but a hash of `seed` and the address breaks ties. So sets of shards with different seeds prefer different members.
 pub(super) fn balance_with_seed(seed: u64, members: &[String], owners: &[Option<usize>]) -> Vec<usize> {
-    balance_by(members, owners, |address| XxHash3_64::oneshot_with_seed(seed, address.as_bytes()))
+    balance_by(members, owners, |address| xxh3_seeded(seed, address.as_bytes()))
 }
 
 /// Balances the shards. Among members with equal counts, prefers that with the smallest `rank`.

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::Mutex;
-use xxhash_rust::xxh3::xxh3_64;
 
 use crate::storage::fs::{DirLock, File, FileSystem};
+use crate::types::hash::xxh3;
 
 /// The name of the file that takes up the reserved space.
 pub(super) const RESERVE: &str = "reserve";
@@ -129,7 +129,7 @@ impl Reserve {
         }
         let file = self.fs.create_new(RESERVE)?;
         // A file system may compress, or store equal blocks once. So no bytes repeat, not even in another server's reserve.
-        let mut noise = Noise(xxh3_64(self.fs.display(RESERVE).as_bytes()));
+        let mut noise = Noise(xxh3(self.fs.display(RESERVE).as_bytes()));
         let mut at = 0;
         while at < self.len * 2 {
             let len = PIECE_LEN.min(self.len * 2 - at);

@@ -25,10 +25,10 @@ use rustls::{
 };
 
 use tokio_rustls::TlsConnector;
-use xxhash_rust::xxh3::xxh3_64;
 
 use super::frames::Stream;
 use super::{TransportError, crypto_provider};
+use crate::types::hash::xxh3;
 
 /// The shortest secret, in bytes. Anyone who reaches the port sees the public key, and can try secrets against it at leisure.
 const MIN_LEN: usize = 32;
@@ -139,7 +139,7 @@ fn client_config(own: Key, expected: Vec<PublicKey>) -> Result<ClientConfig, Tra
 
 /// Returns the name by which a caller asks for this key.
 fn name_of(public: &[u8]) -> String {
-    format!("key-{:016x}.quorate", xxh3_64(public))
+    format!("key-{:016x}.quorate", xxh3(public))
 }
 
 /// Removes what editors and shells put around a text. Any other secret is taken as it is.
