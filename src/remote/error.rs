@@ -6,10 +6,6 @@ use thiserror::Error;
 use super::InvalidServers;
 use crate::client::ClientError;
 
-/// The reasons of a [`ConnectError::Tls`] that a renewal or the passing of time resolves, so that the client keeps trying.
-pub(super) const EXPIRED: &str = "the server's certificate expired, and must be renewed";
-pub(super) const NOT_VALID_YET: &str = "the server's certificate is not valid yet, or a clock is wrong";
-
 /// Why [`Client::connect`](crate::Client::connect) failed. No session was opened.
 #[derive(Clone, PartialEq, Eq, Error)]
 #[non_exhaustive]
@@ -87,14 +83,16 @@ impl fmt::Debug for ConnectError {
     }
 }
 
-impl ConnectError {
-    /// Returns whether another attempt may succeed without a change of the configuration.
-    pub(super) fn is_temporary(&self) -> bool {
-        match self {
-            Self::Unreachable { .. } => true,
-            Self::Tls { reason, .. } => reason == EXPIRED || reason == NOT_VALID_YET,
-            _ => false,
-        }
+/// Why one attempt to connect has failed.
+pub(super) struct DialError {
+    pub(super) error: ConnectError,
+    /// Whether another attempt may succeed without a change of the configuration.
+    pub(super) is_temporary: bool,
+}
+
+impl From<ConnectError> for DialError {
+    fn from(error: ConnectError) -> Self {
+        Self { is_temporary: matches!(error, ConnectError::Unreachable { .. }), error }
     }
 }
 
