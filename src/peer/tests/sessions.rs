@@ -517,7 +517,8 @@ fn acknowledgement_for_an_earlier_process_answers_no_heartbeat() {
     let heartbeat = cluster.send(client, Request::Heartbeat);
     cluster.run_for(Duration::from_millis(50));
     for round in [1, 1_000, u64::MAX] {
-        cluster.peer_mut(follower).answer_heartbeats(&HeartbeatAck { round, ended: Vec::new() });
+        let peer = cluster.peer_mut(follower);
+        peer.clients.answer_heartbeats(&mut peer.core, &HeartbeatAck { round, ended: Vec::new() });
     }
     cluster.send(client, Request::Ping);
     cluster.run_for(Duration::from_millis(50));
