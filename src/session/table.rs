@@ -17,7 +17,7 @@ const CLOSING: u32 = 0;
 /// Only applied transactions change it. The table also stores the answers to each session's numbered writes (those with
 /// a request id). A client may send such a write again, through any server and after a change of leader: it gets the
 /// stored answer, and the write is not executed twice.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Sessions {
     sessions: BTreeMap<SessionId, Session>,
     /// The number of [closing](Self::begin_close) sessions.
@@ -26,8 +26,8 @@ pub struct Sessions {
     digest_without_answers: u64,
     snapshot: Option<RunningSnapshot>,
     scratch: Vec<u8>,
-    /// Whether the sessions matched the digest in every snapshot so far.
-    intact: bool,
+    /// Whether a snapshot has found sessions that do not match the digest.
+    is_corrupt: bool,
 }
 
 /// # Applying transactions
@@ -35,15 +35,7 @@ impl Sessions {
     /// Creates an empty table, the state before the first transaction.
     #[must_use]
     pub fn new() -> Self {
-        Self {
-            sessions: BTreeMap::new(),
-            closing: 0,
-            digest: 0,
-            digest_without_answers: 0,
-            snapshot: None,
-            scratch: Vec::new(),
-            intact: true,
-        }
+        Self::default()
     }
 
     /// Adds a session. `id` is the zxid of the transaction that creates it, unless the session is imported.
@@ -165,7 +157,7 @@ impl Sessions {
     #[doc(hidden)]
     #[must_use]
     pub fn is_intact(&self) -> bool {
-        self.intact
+        !self.is_corrupt
     }
 
     /// Begins a snapshot of the current state, in constant time. The table may change while the snapshot is written.
@@ -180,7 +172,7 @@ impl Sessions {
         let Some(snapshot) = &mut self.snapshot else { return true };
         while out.len() < max {
             if !snapshot.write_next(&self.sessions, out) {
-                self.intact &= snapshot.is_intact();
+                self.is_corrupt |= !snapshot.is_intact();
                 self.snapshot = None;
                 return true;
             }
@@ -217,12 +209,6 @@ impl Sessions {
         if let Some(snapshot) = &mut self.snapshot {
             snapshot.keep(id, || self.sessions.get(&id).cloned());
         }
-    }
-}
-
-impl Default for Sessions {
-    fn default() -> Self {
-        Self::new()
     }
 }
 

@@ -24,7 +24,7 @@ const ORDER: &str = "a conversion or `Default` fills the list from a HashMap or 
                      the version. Sort first, or use a BTreeSet";
 
 /// This server's side of the comparison.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(in crate::peer) struct LocalComparison {
     pub(in crate::peer) startup: Startup,
     open: VecDeque<OpenRound>,
@@ -79,15 +79,7 @@ impl OpenRound {
 /// # Answering
 impl LocalComparison {
     pub(in crate::peer) fn new(has_machines: bool) -> Self {
-        Self {
-            startup: Startup::new(has_machines),
-            open: VecDeque::new(),
-            verified: None,
-            other_replies: None,
-            suspect: None,
-            other_orders: Vec::new(),
-            was_split: false,
-        }
+        Self { startup: Startup::new(has_machines), ..Self::default() }
     }
 
     /// Handles the leader's request for a summary at `zxid`. Returns whether this server takes part in the round.
