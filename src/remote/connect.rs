@@ -155,27 +155,31 @@ impl ClientBuilder {
         }
     }
 
+    /// Returns the settings for dials within the current runtime.
+    pub(super) fn dial_settings(
+        &self,
+        protection: Protection,
+        options: ClientOptions,
+    ) -> Result<DialSettings, ConnectError> {
+        let clock = platform::current().clock().map_err(|error| ConnectError::System(error.to_string()))?;
+        let runtime = Handle::try_current()
+            .map_err(|error| ConnectError::System(format!("{error}; {ON_OTHER_EXECUTORS}")))?;
+        let (network, spawn) = (self.network(), Arc::new(move |task| drop(runtime.spawn(task))));
+        Ok(DialSettings { network, protection, options, attempts: Arc::default(), clock, spawn })
+    }
+
     async fn connect(self) -> Result<Client, ConnectError> {
-        let (network, protection, servers) = (self.network(), self.protection()?, self.servers);
-        let options = self.options.map_or_else(ConnectOptions::new, Ok)?;
-        let system = |error: &dyn fmt::Display| ConnectError::System(error.to_string());
-        let Servers { mut addresses, root } = servers.parse()?;
+        let protection = self.protection()?;
+        let options = self.options.clone().map_or_else(ConnectOptions::new, Ok)?;
+        let Servers { mut addresses, root } = self.servers.parse()?;
         addresses.sort_unstable();
         addresses.dedup();
         // A server buffers at most `WAITING_KIB` of requests per client. With a larger send window, heartbeats would
         // wait in the network behind writes that the server is not reading yet.
         let window_len = options.client.window_len.min(WAITING_KIB << 10);
         let (sender, learned) = watch::channel(Vec::new());
-        let settings = DialSettings {
-            network,
-            protection,
-            options: ClientOptions { window_len, ..options.client },
-            attempts: Arc::default(),
-            clock: platform::current().clock().map_err(|error| system(&error))?,
-            runtime: Handle::try_current()
-                .map_err(|error| system(&format!("{error}; {ON_OTHER_EXECUTORS}")))?,
-        };
-        let mut list = ServerList { given: addresses, learned, settings };
+        let settings = self.dial_settings(protection, ClientOptions { window_len, ..options.client })?;
+        let mut list = ServerList { given: addresses, learned, settings, runtime: Handle::current() };
         let (client, session) = loop {
             let (client, session) = list.start_client(root.clone())?;
             let connected = tokio::select! {
@@ -191,7 +195,7 @@ impl ClientBuilder {
             }
         };
         if options.learn_servers {
-            list.settings.runtime.spawn(select(session, Box::pin(list.clone().learn(sender))).map(drop));
+            list.runtime.spawn(select(session, Box::pin(list.clone().learn(sender))).map(drop));
             // Wait until the member list has been read once. The wait is limited, because the servers may refuse a
             // second session.
             if timeout(list.settings.options.session_timeout, list.learned.changed()).await.is_err() {
