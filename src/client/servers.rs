@@ -2,6 +2,7 @@
 
 #![cfg_attr(not(feature = "tokio-no-provider"), allow(dead_code, reason = "only remote clients dial"))]
 
+use std::future::poll_fn;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
@@ -40,7 +41,8 @@ impl Servers {
 /// The source of a remote client's connections. It may dial several servers concurrently, because a dial has no effect on
 /// the session. The driver requests the session on one connection at a time, because two requests would move the session
 /// back and forth.
-pub(crate) trait Dialler: Send {
+#[expect(clippy::len_without_is_empty, reason = "a client has at least one server")]
+pub trait Dialler: Send {
     /// Returns the number of addresses in the server list.
     fn len(&self) -> usize;
 
@@ -57,9 +59,20 @@ pub(crate) trait Dialler: Send {
     fn handle_disconnected(&mut self);
 }
 
+impl dyn Dialler {
+    /// Requests a session without a client, on the first connection that is greeted. Returns `None` if a dial fails first.
+    pub async fn open(&mut self, request: SessionRequest, dial_timeout: Duration) -> Option<Connection> {
+        let demand = Demand { not_before: Time::ZERO, session_timeout: dial_timeout, resumes: false };
+        let Dialled::Greeted { open, .. } = poll_fn(|context| self.poll_dial(context, demand)).await else {
+            return None;
+        };
+        Some(open(request))
+    }
+}
+
 /// What the driver needs a connection for, and when.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Demand {
+pub struct Demand {
     /// The end of the driver's backoff. No dial starts earlier.
     pub(crate) not_before: Time,
     pub(crate) session_timeout: Duration,
@@ -68,7 +81,7 @@ pub(crate) struct Demand {
 }
 
 /// The outcome of one dial.
-pub(crate) enum Dialled {
+pub enum Dialled {
     /// A server is ready for the session request.
     Greeted {
         /// Identifies the address in the server list, also after the list has changed.
@@ -76,5 +89,6 @@ pub(crate) enum Dialled {
         /// Sends the session request.
         open: Box<dyn FnOnce(SessionRequest) -> Connection>,
     },
+    /// The server was not reached, or did not answer the greeting.
     Failed,
 }

@@ -76,7 +76,7 @@ impl AccessOptions {
         let builder = embedded::builder(&self.server, secret.as_deref());
         if secret.is_some() {
             // A client would try again for some seconds.
-            Operator::new(builder.clone()).connector().await?;
+            Operator::new(builder.clone()).find_server().await?;
         }
         let client = connect(builder, &self.server).await?;
         if let Some(credentials) = credentials {

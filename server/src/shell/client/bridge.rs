@@ -3,11 +3,12 @@
 
 use std::io;
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures::future::OptionFuture;
 use quorate::Time;
-use quorate::hooks::{Operator, RemoteConnector, Stream};
-use quorate::node::{Connection, Connector as _};
+use quorate::hooks::{Dialler, Operator, Stream};
+use quorate::node::Connection;
 use quorate_zookeeper::{ClientConnection, ConnectionEvent, ConnectionOptions};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream, duplex};
 use tokio::time::Instant;
@@ -15,15 +16,18 @@ use tokio::time::Instant;
 /// How many bytes the stream between the client and the task buffers.
 const BUFFER_LEN: usize = 64 << 10;
 
+/// How long a dial may take. Then the shell's client looks for a server again.
+const DIAL_TIMEOUT: Duration = Duration::from_secs(20);
+
 /// Returns a stream that speaks ZooKeeper's protocol.
 pub(super) async fn open(server: &Operator) -> Result<Box<dyn Stream>, String> {
-    let (connector, (near, far)) = (server.connector().await?, duplex(BUFFER_LEN));
+    let (dialler, (near, far)) = (server.dialler().await?, duplex(BUFFER_LEN));
     // The client sees any error as the end of its stream.
-    tokio::spawn(translate(far, connector));
+    tokio::spawn(translate(far, dialler));
     Ok(Box::new(near))
 }
 
-async fn translate(mut stream: DuplexStream, server: RemoteConnector) -> io::Result<()> {
+async fn translate(mut stream: DuplexStream, mut dialler: Box<dyn Dialler>) -> io::Result<()> {
     let (began, mut chunk) = (Instant::now(), vec![0; BUFFER_LEN]);
     let now = || Time::ZERO + began.elapsed();
     let mut client = ClientConnection::new(Arc::new(ConnectionOptions::default()), Vec::new());
@@ -32,7 +36,10 @@ async fn translate(mut stream: DuplexStream, server: RemoteConnector) -> io::Res
         while let Some(event) = client.poll_event() {
             match (event, &mut session) {
                 (ConnectionEvent::SessionRequest(request), _) => {
-                    session = Some(server.open(request).map_err(io::Error::other)?);
+                    session =
+                        Some(dialler.open(request, DIAL_TIMEOUT).await.ok_or(io::ErrorKind::NotConnected)?);
+                    // Cancels the dials that overlapped.
+                    dialler.handle_connected();
                 }
                 (ConnectionEvent::Request { tag, request }, Some(session)) => {
                     session.send(tag, request).await.map_err(io::Error::other)?;

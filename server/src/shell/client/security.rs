@@ -110,7 +110,7 @@ impl ClientSecurity {
         // The caller may be within a runtime, which it blocks.
         let check = std::thread::spawn(move || {
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-            runtime.block_on(operator.connector()).map(drop).map_err(io::Error::other)
+            runtime.block_on(operator.find_server()).map(drop).map_err(io::Error::other)
         });
         check.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
     }
