@@ -12,6 +12,7 @@ use futures::future::{AbortHandle, abortable, join_all};
 use futures::task::LocalSpawnExt as _;
 use parking_lot::Mutex;
 
+use super::super::servers::Servers;
 use super::super::{Client, ClientError, ClientOptions, SessionState, WatchItem};
 
 use crate::node::manual_clock::ManualClock;
@@ -128,12 +129,12 @@ impl World {
         self.spawner.spawn_local(awake).unwrap();
     }
 
-    fn connector(&self, slot: ServerSlot) -> Arc<dyn Connector> {
+    fn servers(&self, slots: Vec<ServerSlot>, _options: &ClientOptions) -> Servers {
         #[cfg(feature = "tokio-no-provider")]
         if let Some(remote) = &self.remote {
-            return remote.connector(slot);
+            return remote.of(slots, Arc::new(self.clock.clone()), _options.clone());
         }
-        Arc::new(slot)
+        Servers::Connectors(slots.into_iter().map(|slot| Arc::new(slot) as Arc<dyn Connector>).collect())
     }
 
     /// Returns a client that first tries the server at index `first`.
@@ -144,8 +145,8 @@ impl World {
     fn client_with(&mut self, first: usize, options: ClientOptions) -> Client {
         let mut slots = self.slots.clone();
         slots.rotate_left(first);
-        let slots = slots.into_iter().map(|slot| self.connector(slot));
-        let (client, driver) = Client::new(slots, Arc::new(self.clock.clone()), options).unwrap();
+        let servers = self.servers(slots, &options);
+        let (client, driver) = Client::with_servers(servers, Arc::new(self.clock.clone()), options).unwrap();
         self.spawner.spawn_local(driver).unwrap();
         client
     }

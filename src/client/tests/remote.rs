@@ -1,8 +1,10 @@
 //! Runs the ensemble tests again, with clients that are connected as if they were in another process.
 
 use std::cell::Cell;
+use std::io;
 use std::sync::{Arc, OnceLock};
 
+use async_trait::async_trait;
 use futures::channel::mpsc::{self, UnboundedSender};
 use futures::executor::LocalSpawner;
 use futures::future::BoxFuture;
@@ -13,11 +15,14 @@ use tokio::runtime::{Builder, EnterGuard, Runtime};
 use super::ensemble::ServerSlot;
 use super::{ensemble, scenarios};
 
-use crate::node::Connector;
-use crate::remote::connector::{Attempts, Dial, RemoteConnector};
-use crate::remote::{ConnectError, RemoteClients};
+use crate::client::ClientOptions;
+use crate::client::servers::Servers;
+use crate::node::Clock;
+use crate::remote::RemoteClients;
+use crate::remote::connector::Spawn;
+use crate::remote::dialler::NetworkDialler;
+use crate::transport::links::StreamNetwork;
 use crate::transport::links::frames::Stream;
-use crate::types::ZnodePath;
 
 thread_local! {
     static IS_REMOTE: Cell<bool> = const { Cell::new(false) };
@@ -45,37 +50,42 @@ impl RemoteServers {
         Self { tasks, _timers: timers.enter() }
     }
 
-    pub(super) fn connector(&self, slot: ServerSlot) -> Arc<dyn Connector> {
-        let server = Arc::new(PipeServer { slot, tasks: self.tasks.clone() });
-        Arc::new(RemoteConnector::new(server, ZnodePath::root(), Arc::new(Attempts::default())))
+    /// Returns servers that a client tries in the order of `slots`.
+    pub(super) fn of(
+        &self,
+        slots: Vec<ServerSlot>,
+        clock: Arc<dyn Clock>,
+        options: ClientOptions,
+    ) -> Servers {
+        let (addresses, tasks) =
+            ((0..slots.len()).map(|index| index.to_string()).collect(), self.tasks.clone());
+        // Sending fails only at the end of the test.
+        let spawn: Spawn = Arc::new(move |task| drop(tasks.unbounded_send(task)));
+        let network = Arc::new(Pipes { slots, spawn: Arc::clone(&spawn) });
+        Servers::Remote(Box::new(NetworkDialler::in_order(network, addresses, spawn, clock, options)))
     }
 }
 
-struct PipeServer {
-    slot: ServerSlot,
-    tasks: UnboundedSender<BoxFuture<'static, ()>>,
+/// A network in which the address of a server is the index of its slot.
+struct Pipes {
+    slots: Vec<ServerSlot>,
+    spawn: Spawn,
 }
 
-impl Dial for PipeServer {
-    fn address(&self) -> &str {
-        "pipe"
+#[async_trait]
+impl StreamNetwork for Pipes {
+    async fn resolve(&self, address: &str) -> io::Result<Vec<String>> {
+        Ok(vec![address.to_owned()])
     }
 
-    fn dial(&self) -> BoxFuture<'_, Result<Box<dyn Stream>, ConnectError>> {
+    async fn connect(&self, address: &str) -> io::Result<Box<dyn Stream>> {
+        let node =
+            self.slots[address.parse::<usize>().unwrap()].node().ok_or(io::ErrorKind::ConnectionRefused)?;
         let (client, server) = tokio::io::duplex(64 << 10);
-        let Some(node) = self.slot.node() else {
-            let error = ConnectError::Unreachable { server: "pipe".to_owned(), reason: "down".to_owned() };
-            return std::future::ready(Err(error)).boxed();
-        };
-        self.spawn(
+        (self.spawn)(
             async move { drop(RemoteClients::new(&node).serve(server, Vec::new(), |_| ()).await) }.boxed(),
         );
-        std::future::ready(Ok(Box::new(client) as Box<dyn Stream>)).boxed()
-    }
-
-    fn spawn(&self, connection: BoxFuture<'static, ()>) {
-        // Fails only at the end of the test.
-        let _ended = self.tasks.unbounded_send(connection);
+        Ok(Box::new(client))
     }
 }
 

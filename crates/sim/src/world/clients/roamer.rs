@@ -114,7 +114,7 @@ impl Roamer {
             accepts_read_only: false,
         };
         let Some(links) = self.world.client_links(self.process) else { return false };
-        let Ok(mut connection) = links.connector(server).open(request) else { return false };
+        let Some(mut connection) = links.request_session(server, request) else { return false };
         match self.world.timeout(CONNECT_TIMEOUT, connection.next()).await.flatten() {
             Some(Delivery::Connected(connected)) => {
                 self.session = Some((connected.session, connected.password));

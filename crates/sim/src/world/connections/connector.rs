@@ -1,21 +1,36 @@
 use std::sync::Arc;
 
+use quorate::client::{Client, ClientDriver, ClientError, ClientOptions};
 use quorate::node::{Connection, Connector, OpenError};
 use quorate::peer::SessionRequest;
 use quorate::types::ServerId;
 
 use crate::world::connections::ClientLinks;
-#[cfg(feature = "tokio-no-provider")]
-use crate::world::connections::remote::RemoteServer;
 
 impl ClientLinks {
-    /// Returns the connector through which a client reaches this server.
-    pub(crate) fn connector(&self, server: ServerId) -> Arc<dyn Connector> {
+    /// Creates a client that tries these servers in this order.
+    pub(crate) fn client_of(
+        &self,
+        servers: &[ServerId],
+        options: ClientOptions,
+    ) -> Result<(Client, ClientDriver), ClientError> {
+        let clock = Arc::new(self.clock.clone());
         #[cfg(feature = "tokio-no-provider")]
-        if let Some(timers) = &self.timers {
-            return Arc::new(RemoteServer::new(self.clone(), server, Arc::clone(timers)));
+        if let Some(dialler) = self.dialler(servers, &options) {
+            return quorate::hooks::client_with_dialler(dialler, clock, options);
         }
-        Arc::new(ServerConnector { links: self.clone(), server })
+        let connector =
+            |&server| Arc::new(ServerConnector { links: self.clone(), server }) as Arc<dyn Connector>;
+        Client::new(servers.iter().map(connector), clock, options)
+    }
+
+    /// Requests a session at this server, without a client. Returns `None` if the server cannot be reached.
+    pub(crate) fn request_session(&self, server: ServerId, request: SessionRequest) -> Option<Connection> {
+        #[cfg(feature = "tokio-no-provider")]
+        if let Some(connection) = self.dial(server, &request) {
+            return Some(connection);
+        }
+        self.open(server, request).ok()
     }
 }
 

@@ -10,14 +10,16 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
+use futures::StreamExt as _;
 use futures::future::{AbortHandle, Abortable, join};
-use futures::{FutureExt as _, StreamExt as _};
 use parking_lot::Mutex;
 
 use quorate::hooks::relay_direct_reads;
-use quorate::node::{Connection, Deliveries, Delivery, Inbound, Node, OpenError, Outbound, Requests};
+use quorate::node::{
+    Connection, Deliveries, Delivery, Inbound, Node, OpenError, Outbound, Requests, ServerEnd,
+};
 use quorate::peer::{Request, SessionRequest};
-use quorate::types::{SeededRng, ServerId, SessionId};
+use quorate::types::{ClientId, SeededRng, ServerId, SessionId};
 
 use crate::checks::SessionCheck;
 #[cfg(feature = "tokio-no-provider")]
@@ -158,23 +160,36 @@ impl ClientLinks {
     }
 
     /// Opens a connection with `open`, puts a simulated link in front of it, and returns the client's end of that link.
-    pub(super) fn connect(
+    pub(super) fn connect<E>(
         &self,
         server: ServerId,
         request: SessionRequest,
-        open: impl FnOnce(SessionRequest) -> Result<Connection, OpenError>,
-    ) -> Result<Connection, OpenError> {
+        open: impl FnOnce(SessionRequest) -> Result<Connection, E>,
+    ) -> Result<Connection, E> {
         let number = self.check.connection(self.client, &request);
         let inner = open(request)?;
-        let (outer, end) = Connection::pair(inner.client(), WINDOW, WINDOW * 8);
+        let (outer, end) = connection_pair(inner.client());
         let (requests, deliveries) = inner.split();
         let limit = requests.limit();
         let outer =
             if self.state.lock().reads_directly { relay_direct_reads(&requests, outer) } else { outer };
-        let up = self.clone().forward_requests(number, end.inbound, requests);
-        let down = self.clone().forward_deliveries(server, number, deliveries, end.outbound);
-        self.spawn_link(Actor::Client(self.client), join(up, down).map(drop));
+        self.spawn_link(
+            Actor::Client(self.client),
+            self.clone().forward(server, number, (requests, deliveries), end),
+        );
         Ok(outer.with_limit(limit))
+    }
+
+    /// Passes requests and deliveries between the client's `end` and the connection with this `number`, and checks them.
+    async fn forward(
+        self,
+        server: ServerId,
+        number: u64,
+        (requests, deliveries): (Requests, Deliveries),
+        end: ServerEnd,
+    ) {
+        let up = self.clone().forward_requests(number, end.inbound, requests);
+        join(up, self.forward_deliveries(server, number, deliveries, end.outbound)).await;
     }
 
     /// Runs a link until it ends or is [broken](Self::disconnect).
@@ -265,6 +280,10 @@ impl ClientLinks {
     fn note(&self, kind: &'static str, numbers: &[u64], detail: impl FnOnce() -> String) {
         self.trace.note(self.executor.now(), Actor::Client(self.client), kind, numbers, detail);
     }
+}
+
+fn connection_pair(client: ClientId) -> (Connection, ServerEnd) {
+    Connection::pair(client, WINDOW, WINDOW * 8)
 }
 
 struct Unblocked<'a> {

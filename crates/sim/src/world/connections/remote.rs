@@ -1,19 +1,26 @@
 //! Connects simulated clients through the remote client protocol.
 
+use std::collections::BTreeSet;
+use std::convert::Infallible;
 use std::future::Future;
 use std::io;
+use std::pin::pin;
 use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::time::Duration;
 
+use async_trait::async_trait;
 use bytes::Bytes;
-use futures::future::{BoxFuture, select};
-use futures::{FutureExt as _, StreamExt as _, stream};
+use futures::future::{Either, select};
+use futures::{StreamExt as _, stream};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream, ReadHalf, WriteHalf};
 
-use quorate::hooks::{Attempts, Dial, RemoteConnector, Stream};
-use quorate::node::{Connection, Connector, OpenError};
-use quorate::peer::SessionRequest;
-use quorate::remote::{ConnectError, RemoteClients};
-use quorate::types::{SeededRng, ServerId, ZnodePath};
+use quorate::client::ClientOptions;
+use quorate::hooks::{Demand, Dialled, Dialler, NetworkDialler, Spawn, Stream, StreamNetwork};
+use quorate::node::{Connection, ServerEnd};
+use quorate::peer::{CloseReason, SessionRequest};
+use quorate::remote::RemoteClients;
+use quorate::types::{ClientId, SeededRng, ServerId};
 
 use crate::Actor;
 use crate::env::executor::TokioTimers;
@@ -25,66 +32,128 @@ const BUFFER_LEN: usize = 64 << 10;
 /// How many pieces of a stream are in transit at the same time.
 const WINDOW: usize = 64;
 
-/// A server as seen by a remote client: requests and deliveries travel as encoded bytes.
-pub(crate) struct RemoteServer {
-    /// The client's end of the connection. Requests and deliveries are checked at this end, in their decoded form.
+/// How long a dial without a client may take. Its caller drops it when it has waited enough.
+const DIAL_TIMEOUT: Duration = Duration::from_secs(60 * 60);
+
+/// The library's dialler, on a simulated network. Requests and deliveries travel as encoded bytes.
+struct CheckedDialler {
+    dialler: NetworkDialler,
+    /// The client's end of each connection. Requests and deliveries are checked at this end, in their decoded form.
     client_end: ClientLinks,
-    server: ServerId,
-    connector: RemoteConnector,
+    /// The servers in the order of the dialler's list.
+    servers: Vec<ServerId>,
 }
 
-impl RemoteServer {
-    pub(super) fn new(links: ClientLinks, server: ServerId, timers: Arc<TokioTimers>) -> Self {
-        let client_end = links.perfect();
-        let network = Arc::new(ByteNetwork { links, server, timers });
-        let connector = RemoteConnector::new(network, ZnodePath::root(), Arc::new(Attempts::default()));
-        Self { client_end, server, connector }
+impl ClientLinks {
+    /// Returns a dialler that tries these servers in this order, or `None` if the clients connect in-process.
+    pub(super) fn dialler(&self, servers: &[ServerId], options: &ClientOptions) -> Option<Box<dyn Dialler>> {
+        // The dialler would drop a repeated address, and number the later ones differently.
+        let mut seen = BTreeSet::new();
+        let servers: Vec<_> = servers.iter().copied().filter(|server| seen.insert(*server)).collect();
+        let dialler = self.network_dialler(&servers, options)?;
+        Some(Box::new(CheckedDialler { dialler, client_end: self.perfect(), servers }))
+    }
+
+    /// Requests a session at `server` without a client, or returns `None` if the clients connect in-process. The dial continues until
+    /// the connection is dropped, so the request can arrive long after its sender has moved on.
+    pub(super) fn dial(&self, server: ServerId, request: &SessionRequest) -> Option<Connection> {
+        // With one address, the seed decides nothing.
+        let mut dialler: Box<dyn Dialler> =
+            Box::new(self.network_dialler(&[server], &ClientOptions::new([0; 32]))?);
+        let (client_end, request) = (self.perfect(), request.clone());
+        let number = self.check.connection(self.client, &request);
+        let (connection, ServerEnd { mut inbound, outbound }) = super::connection_pair(ClientId::new(0));
+        self.executor.spawn(Actor::Client(self.client), "connection", async move {
+            // No request is sent before the session is open, so `inbound` completes only if the connection is dropped.
+            let opened = match select(pin!(dialler.open(request, DIAL_TIMEOUT)), pin!(inbound.next())).await {
+                Either::Left((opened, _)) => opened,
+                Either::Right(_) => return,
+            };
+            drop(dialler);
+            match opened {
+                Some(inner) => {
+                    client_end.forward(server, number, inner.split(), ServerEnd { inbound, outbound }).await
+                }
+                None => outbound.close(CloseReason::NotServing),
+            }
+        });
+        Some(connection)
+    }
+
+    fn network_dialler(&self, servers: &[ServerId], options: &ClientOptions) -> Option<NetworkDialler> {
+        let timers = Arc::clone(self.timers.as_ref()?);
+        let network = Arc::new(ByteNetwork { links: self.clone(), timers: Arc::clone(&timers) });
+        let (executor, actor) = (self.executor.clone(), Actor::Client(self.client));
+        let spawn: Spawn =
+            Arc::new(move |task| drop(executor.spawn(actor, "remote connection", timers.provide_to(task))));
+        let addresses = servers.iter().map(|server| server.number().to_string()).collect();
+        Some(NetworkDialler::in_order(
+            network,
+            addresses,
+            spawn,
+            Arc::new(self.clock.clone()),
+            options.clone(),
+        ))
     }
 }
 
-impl Connector for RemoteServer {
-    fn open(&self, request: SessionRequest) -> Result<Connection, OpenError> {
-        self.client_end.connect(self.server, request, |request| self.connector.open(request))
+impl Dialler for CheckedDialler {
+    fn len(&self) -> usize {
+        self.dialler.len()
+    }
+
+    /// A simulated client keeps its servers.
+    fn set_servers(&mut self, _: Vec<String>) {}
+
+    fn poll_dial(&mut self, context: &mut Context<'_>, demand: Demand) -> Poll<Dialled> {
+        self.dialler.poll_dial(context, demand).map(|dialled| {
+            let Dialled::Greeted { server, open } = dialled else { return dialled };
+            let Some(&id) = self.servers.get(server) else { return Dialled::Failed };
+            let client_end = self.client_end.clone();
+            let open = Box::new(move |request| {
+                let Ok(connection) =
+                    client_end.connect(id, request, |request| Ok::<_, Infallible>(open(request)));
+                connection
+            });
+            Dialled::Greeted { server, open }
+        })
+    }
+
+    fn handle_connected(&mut self) {
+        self.dialler.handle_connected();
+    }
+
+    fn handle_disconnected(&mut self) {
+        self.dialler.handle_disconnected();
     }
 }
 
-/// The network path from a client process to a server.
+/// The network between a client process and the servers. The address of a server is its number.
 struct ByteNetwork {
     links: ClientLinks,
-    server: ServerId,
     timers: Arc<TokioTimers>,
 }
 
-impl Dial for ByteNetwork {
-    fn address(&self) -> &str {
-        "simulated"
+#[async_trait]
+impl StreamNetwork for ByteNetwork {
+    async fn resolve(&self, address: &str) -> io::Result<Vec<String>> {
+        Ok(vec![address.to_owned()])
     }
 
-    fn dial(&self) -> BoxFuture<'_, Result<Box<dyn Stream>, ConnectError>> {
-        async {
-            self.links.delay(()).await;
-            let Some(node) = self.links.reachable_node(self.server) else {
-                let (server, reason) = (self.address().to_owned(), "it is down".to_owned());
-                return Err(ConnectError::Unreachable { server, reason });
-            };
-            let (client, client_wire) = tokio::io::duplex(BUFFER_LEN);
-            let (server, server_wire) = tokio::io::duplex(BUFFER_LEN);
-            self.links.spawn_link(Actor::World, self.carry(client_wire, server_wire));
-            let links = self.links.clone();
-            let serving = async move {
-                let opened = |connected: &quorate::peer::Connected| links.add_session(connected.session);
-                let _ended = RemoteClients::new(&node).serve(server, Vec::new(), opened).await;
-            };
-            let serving = self.timers.provide_to(serving);
-            self.links.executor.spawn(Actor::Server(self.server), "remote client", serving);
-            Ok(Box::new(client) as Box<dyn Stream>)
-        }
-        .boxed()
-    }
-
-    fn spawn(&self, connection: BoxFuture<'static, ()>) {
-        let actor = Actor::Client(self.links.client);
-        self.links.executor.spawn(actor, "remote connection", self.timers.provide_to(connection));
+    async fn connect(&self, address: &str) -> io::Result<Box<dyn Stream>> {
+        let id = ServerId::new(address.parse().map_err(io::Error::other)?);
+        self.links.delay(()).await;
+        let node = self.links.reachable_node(id).ok_or(io::ErrorKind::ConnectionRefused)?;
+        let (client, client_wire) = tokio::io::duplex(BUFFER_LEN);
+        let (server, server_wire) = tokio::io::duplex(BUFFER_LEN);
+        self.links.spawn_link(Actor::World, self.carry(client_wire, server_wire));
+        let links = self.links.clone();
+        let serving = async move {
+            let opened = |connected: &quorate::peer::Connected| links.add_session(connected.session);
+            let _ended = RemoteClients::new(&node).serve(server, Vec::new(), opened).await;
+        };
+        self.links.executor.spawn(Actor::Server(id), "remote client", self.timers.provide_to(serving));
+        Ok(Box::new(client))
     }
 }
 
@@ -97,8 +166,8 @@ impl ByteNetwork {
         async move {
             let up = carry_one_way(&links, from_client, to_server);
             let down = carry_one_way(&links, from_server, to_client);
-            let both = std::pin::pin!(async { futures::join!(up, down) });
-            select(both, std::pin::pin!(timers.keep_advancing())).await;
+            let both = pin!(async { futures::join!(up, down) });
+            select(both, pin!(timers.keep_advancing())).await;
         }
     }
 }
@@ -110,7 +179,7 @@ async fn carry_one_way(links: &ClientLinks, from: ReadHalf<DuplexStream>, mut to
         let piece = read_piece(&mut from, &mut rng).await.ok().filter(|piece| !piece.is_empty())?;
         Some((piece, (from, rng)))
     });
-    let mut delayed = std::pin::pin!(pieces.map(|piece| links.delay(piece)).buffered(WINDOW));
+    let mut delayed = pin!(pieces.map(|piece| links.delay(piece)).buffered(WINDOW));
     while let Some(piece) = delayed.next().await {
         if to.write_all(&piece).await.is_err() {
             return;
