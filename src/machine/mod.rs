@@ -58,10 +58,16 @@ pub(crate) const NODES: &str = "/zookeeper/machines";
 /// The largest encoded reply or answer, in bytes.
 pub const MAX_REPLY_LEN: usize = 4 << 20;
 
-/// A state that all servers keep equal. It starts as its `Default`.
+/// Your own replicated state machine. Its state starts as its `Default`, and every server applies the same commands in the same order.
+///
+/// 1. Implement this trait. The state and the four associated types need serde's `Serialize` and `Deserialize`.
+/// 2. Register the type under a name on every server, with `ServerBuilder::machine` or [`Machines::with`].
+/// 3. Get a handle from [`Client::machine`](crate::Client::machine), and call [`send`](crate::client::MachineClient::send) or
+///    [`query`](crate::client::MachineClient::query).
 ///
 /// ```
-/// use quorate::machine::{Context, Machine};
+/// use quorate::LocalEnsemble;
+/// use quorate::machine::{Context, Machine, Machines};
 /// use serde::{Deserialize, Serialize};
 ///
 /// #[derive(Clone, Default, Serialize, Deserialize)]
@@ -82,6 +88,12 @@ pub const MAX_REPLY_LEN: usize = 4 << 20;
 ///         self.0
 ///     }
 /// }
+///
+/// # fn main() -> Result<(), Box<dyn std::error::Error>> { futures::executor::block_on(async {
+/// let ensemble = LocalEnsemble::start_with(3, &Machines::new().with::<Counter>("visits"))?;
+/// let visits = ensemble.client()?.machine::<Counter>("visits");
+/// assert_eq!(visits.send(2).await?, 2);
+/// # Ok(()) }) }
 /// ```
 ///
 /// Every implementation MUST follow these rules. The simulator checks the first four, and running servers notice when the first

@@ -62,6 +62,32 @@ impl Shards {
 impl Router {
     /// Returns where a request for this key belongs. It is [`Mine`](Route::Mine) if the shard is served through the [`Shards`] that
     /// made this router, or through a clone of those.
+    ///
+    /// ```
+    /// use quorate::recipes::{Route, Router};
+    ///
+    /// /// Saves a user's name. Returns the HTTP status, and the address for a redirect.
+    /// async fn rename(router: &Router, user: u64, name: &str) -> (u16, Option<String>) {
+    ///     match router.route(user.to_string()) {
+    ///         Route::Mine(shard) => {
+    ///             let saved = shard.write(|multi| multi.put(format!("/user-{user}"), name)).await;
+    ///             (if saved.is_ok() { 200 } else { 503 }, None)
+    ///         }
+    ///         Route::There(address) => (307, Some(address)),
+    ///         // The shard has no owner at the moment, so the caller should retry.
+    ///         _ => (503, None),
+    ///     }
+    /// }
+    /// # fn main() -> Result<(), Box<dyn std::error::Error>> { futures::executor::block_on(async {
+    /// # let ensemble = quorate::LocalEnsemble::start(1)?;
+    /// # let shards = quorate::recipes::Shards::new(&ensemble.client()?, "/users", 4)?;
+    /// # let router = shards.router().await?;
+    /// # assert_eq!(rename(&router, 7, "Ann").await.0, 503);
+    /// # let serving = Box::pin(shards.serve("10.0.0.7:80", |_| std::future::pending()));
+    /// # let request = Box::pin(async { while rename(&router, 7, "Ann").await.0 != 200 { ensemble.nodes()[0].status().await.unwrap(); } });
+    /// # assert!(matches!(futures::future::select(serving, request).await, futures::future::Either::Right(_)));
+    /// # Ok(()) }) }
+    /// ```
     #[must_use]
     pub fn route(&self, key: impl AsRef<[u8]>) -> Route {
         let (number, client) = (self.shards.shard_of(key), &self.shards.client);
