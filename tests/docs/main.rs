@@ -9,6 +9,7 @@ mod layering;
 mod links;
 mod list;
 mod markdown;
+mod method_order;
 mod reference;
 mod repository;
 mod scenarios;
