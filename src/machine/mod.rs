@@ -1,5 +1,7 @@
 //! [`Machine`], a replicated state of your own, beside the tree and in the same log.
 //!
+//! Start at the trait [`Machine`], which has a complete example. Its types need `serde` with the feature `derive`.
+//!
 //! A machine has a node, `/zookeeper/machines/NAME`. A command is a write to that node, whose data goes to the machine instead of
 //! being stored. So it is forwarded, numbered, limited and answered like any write. The node's ACL says who may send commands
 //! (WRITE) and queries (READ). Its data version is the version of the machine, and its watches fire when the state may have

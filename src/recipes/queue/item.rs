@@ -16,6 +16,8 @@ use super::entry::Attempt;
 /// is taken again at once. So call [`retry_after`](Self::retry_after) for an item that has failed.
 ///
 /// In a handler of `SessionScope::consume`, the handler's result decides instead: `Ok` removes the item, and an error retries it later.
+///
+/// An item can be processed more than once, each time with a new fencing token. If you need an idempotency key, put it into the item's data.
 #[derive(Debug)]
 #[must_use = "dropping the item returns it to the queue"]
 pub struct Item {
@@ -66,7 +68,8 @@ impl Item {
     }
 
     /// Deletes the item and writes its results, in one transaction. So the results are written exactly once, even if
-    /// several consumers have processed the item.
+    /// several consumers have processed the item. The transaction can write only to the tree, and not to a
+    /// [state machine](crate::client::MachineClient::send).
     ///
     /// ```
     /// # use quorate::ExpectedVersion;
