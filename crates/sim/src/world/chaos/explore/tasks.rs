@@ -70,6 +70,14 @@ impl Follower {
         }
     }
 
+    /// Handles a call whose future was dropped. No likely waits follow it, because a kill drops the tasks of a process in the order of
+    /// tokio's task ids, which differ between two runs of a seed.
+    pub(in crate::world::chaos) fn abandon_call(&self, describe: impl FnOnce() -> String) {
+        if current().is_some() {
+            self.end_call(describe);
+        }
+    }
+
     pub(in crate::world::chaos) fn visit_call(&self, place: Place, request: &Request) {
         if !self.is_in_user_code() {
             return;
