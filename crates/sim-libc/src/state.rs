@@ -1,0 +1,86 @@
+//! The clocks and the random numbers of one thread.
+//!
+//! An allocator, a signal handler or the destructor of a thread-local value may call an override. So nothing here allocates, locks, panics or
+//! calls foreign code, and the state has no destructor.
+
+use std::cell::Cell;
+
+/// After this many readings in one virtual instant, each further reading takes a microsecond. Otherwise a loop that waits for the clock,
+/// such as `recv_timeout` or the calibration of the crate quanta, would never end.
+const FREE_READINGS: u32 = 10_000;
+
+thread_local! {
+    static STATE: Cell<Option<State>> = const { Cell::new(None) };
+}
+
+/// All times are in microseconds.
+#[derive(Clone, Copy)]
+pub(crate) struct State {
+    /// The simulator's time.
+    now: u64,
+    /// The time that the thread has spent sleeping or spinning, while the simulator's time stood still. The clocks keep this lead, so
+    /// that they advance by the whole length of each later wait.
+    lead: u64,
+    /// How often a clock was read since `now` last changed.
+    readings: u32,
+    /// The wall clock at the time zero, since the Unix epoch.
+    wall_origin: i64,
+    random: u64,
+}
+
+impl State {
+    pub(crate) const fn new(seed: u64, wall_origin: i64) -> Self {
+        Self { now: 0, lead: 0, readings: 0, wall_origin, random: seed }
+    }
+
+    /// Makes this the state of the current thread.
+    pub(crate) fn install(self) {
+        STATE.set(Some(self));
+    }
+
+    /// Changes the state of the current thread. Returns `None` if the thread has none.
+    pub(crate) fn update<T>(change: impl FnOnce(&mut Self) -> T) -> Option<T> {
+        let mut state = STATE.get()?;
+        let result = change(&mut state);
+        state.install();
+        Some(result)
+    }
+
+    pub(crate) const fn advance_to(&mut self, now: u64) {
+        if now > self.now {
+            self.now = now;
+            self.readings = 0;
+        }
+    }
+
+    pub(crate) const fn add_sleep(&mut self, length: u64) {
+        self.lead = self.lead.saturating_add(length);
+    }
+
+    pub(crate) const fn replace_wall_origin(&mut self, wall_origin: i64) -> i64 {
+        std::mem::replace(&mut self.wall_origin, wall_origin)
+    }
+
+    /// Reads the monotonic clock.
+    ///
+    /// It starts at zero because the kernel compares the deadline of a blocking wait with the real uptime. With a later start, such a
+    /// wait could last for days.
+    pub(crate) fn read_monotonic(&mut self) -> i64 {
+        self.readings = self.readings.saturating_add(1);
+        if self.readings > FREE_READINGS {
+            self.add_sleep(1);
+        }
+        i64::try_from(self.now.saturating_add(self.lead)).unwrap_or(i64::MAX)
+    }
+
+    pub(crate) fn read_wall(&mut self) -> i64 {
+        self.wall_origin.saturating_add(self.read_monotonic())
+    }
+
+    /// Returns the highest byte of SplitMix64's next number. A generator from a crate could not promise the rules of this module.
+    pub(crate) const fn next_byte(&mut self) -> u8 {
+        self.random = self.random.wrapping_add(0x9e37_79b9_7f4a_7c15);
+        let mixed = (self.random ^ (self.random >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+        ((mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb) >> 56) as u8
+    }
+}
