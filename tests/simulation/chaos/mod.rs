@@ -8,5 +8,6 @@ mod explore;
 mod explored_services;
 mod faults;
 mod misuse;
+mod overlaps;
 mod reports;
 mod stage;

@@ -61,7 +61,7 @@ impl World {
     /// Searches your code for bugs: injects faults at its calls and waits for at least `duration`, and heals them.
     ///
     /// Call it in place of [`chaos`](Self::chaos), and run at least twenty consecutive seeds, because they take turns with the kinds of
-    /// fault. Each seed is independent of the others, and replays alone.
+    /// fault. Further seeds combine those in new ways. Each seed is independent of the others, and replays alone.
     ///
     /// Each distinct call to quorate and each wait between two calls has a similar chance of a fault, however short it is. That
     /// covers workers, the `main` of hosts, jobs, shards and the tasks of a session. The waits of a task from `tokio::spawn` cannot be
@@ -69,13 +69,13 @@ impl World {
     /// [`Process::spawn`](crate::Process::spawn) are treated as the test's own, and get faults only in the seeds of ordinary chaos.
     ///
     /// Processes are paused or cut off, briefly or until their sessions have expired. They are killed, get SIGTERM, and get back work
-    /// that they had lost. An outage of all servers ends the leases while the sessions survive. The faults of `chaos` are mixed in, and
-    /// every seventh seed is an ordinary chaos, as is a world that has no running worker or host yet. All of quorate's guarantees hold
-    /// throughout, so correct code passes.
+    /// that they had lost. Some faults overlap, so that a paused process misses the restart or the whole term of a different one. An outage
+    /// of all servers ends the leases while the sessions survive. The faults of `chaos` are mixed in, and every seventh seed is an ordinary
+    /// chaos, as is a world that has no running worker or host yet. All of quorate's guarantees hold throughout, so correct code passes.
     ///
     /// From this call on, a worker that returns `Ok` after its session has expired starts again, as it does in production.
     ///
-    /// It returns once all clients are connected, and the sessions of killed processes have expired. That usually takes about two session
+    /// It returns once all clients are connected, and the sessions of killed processes have expired. That usually takes two to four session
     /// timeouts longer than `duration`, and at most four of the longest session timeouts and 90 seconds. The added time does not count
     /// towards [`time_limit`](crate::WorldConfig::time_limit). If you drop the future, no further fault begins.
     ///

@@ -1,5 +1,7 @@
 //! Runs the steps of a seed's scenarios.
 
+mod overlaps;
+
 use std::future::poll_fn;
 use std::sync::Weak;
 use std::time::Duration;
@@ -11,7 +13,7 @@ use quorate::types::{SeededRng, Time};
 
 use super::kind::Kind;
 use super::points::Focus;
-use super::scenario::{Step, scenarios};
+use super::scenario::{Step, appended_steps, scenarios};
 use crate::world::chaos::state::{Chaos, ChaosState, POLL};
 use crate::world::chaos::strike::{Strike, up_to};
 use crate::world::chaos::victim::Victim;
@@ -23,6 +25,17 @@ const BURST: Duration = Duration::from_secs(4);
 /// The time that a program gets to resume its usual work after a fault.
 const REST: Duration = Duration::from_secs(1);
 
+/// How long after the duration and one session timeout an appended step may still inject a fault. The slowest step and the last expiries
+/// then end within the time that `explore` documents.
+const APPENDIX: Duration = Duration::from_secs(30);
+
+/// The two parts of a round, which have different deadlines.
+#[derive(Clone, Copy)]
+enum Part {
+    Scenarios,
+    Appendix,
+}
+
 struct Explorer<'a> {
     world: &'a World,
     chaos: &'a Chaos,
@@ -30,6 +43,7 @@ struct Explorer<'a> {
     began: Time,
     duration: Duration,
     round: u32,
+    part: Part,
     /// The world's own generator must yield the same numbers in a run that follows a script.
     rng: SeededRng,
 }
@@ -40,20 +54,21 @@ impl World {
         let (chaos, began) = (&self.inner().chaos, self.now());
         let round = chaos.lock().round;
         let rng = SeededRng::seed_from_u64(!self.seed() ^ (u64::from(round) << 40));
-        let mut explorer = Explorer { world: self, chaos, caller, began, duration, round, rng };
+        let mut explorer =
+            Explorer { world: self, chaos, caller, began, duration, round, part: Part::Scenarios, rng };
         let Some(scenarios) = scenarios(self.seed(), round) else { return false };
         if explorer.processes().is_empty() {
             return false;
         }
         for scenario in scenarios {
-            for step in scenario {
-                self.restrict_faults(caller);
-                explorer.run(*step).await;
-            }
+            explorer.run_all(scenario).await;
             if explorer.is_over() || self.now().since(began) >= duration {
                 break;
             }
         }
+        explorer.part = Part::Appendix;
+        let steps = appended_steps(self.seed(), round, &mut explorer.rng);
+        explorer.run_all(&steps).await;
         chaos.lock().restriction = None;
         if caller.strong_count() > 0 {
             self.demand_hit();
@@ -63,6 +78,13 @@ impl World {
 }
 
 impl Explorer<'_> {
+    async fn run_all(&mut self, steps: &[Step]) {
+        for step in steps {
+            self.world.restrict_faults(self.caller);
+            self.run(*step).await;
+        }
+    }
+
     async fn run(&mut self, step: Step) {
         if self.is_over() {
             return;
@@ -75,6 +97,9 @@ impl Explorer<'_> {
             Step::LateRestart => self.late_restart().await,
             Step::HandBack => self.hand_back().await,
             Step::Lags => self.lags().await,
+            Step::MissedRestart => self.missed_restart().await,
+            Step::MissedTerm => self.missed_term().await,
+            Step::StaleOwner => self.stale_owner().await,
             Step::Random => {
                 let from = self.world.now().since(self.began);
                 let strikes = Strike::draw_aftershocks(&mut self.rng, self.round, from, BURST);
@@ -101,7 +126,7 @@ impl Explorer<'_> {
         while self.world.now() < end && !self.is_over() {
             self.until(end, |chaos| chaos.victims.is_empty()).await;
             // Without a rest, the startup after each kill would attract the next one.
-            if kind != Kind::Stall && self.rng.chance(2, 3) {
+            if !matches!(kind, Kind::Stall | Kind::Hiccup) && self.rng.chance(2, 3) {
                 self.rest().await;
             }
             self.strike_at_point(kind, Focus::AllPoints, end).await;
@@ -164,11 +189,15 @@ impl Explorer<'_> {
         let mut learners = self.world.running_servers();
         learners.retain(|_, status| status.role != Role::Leading);
         for server in self.shuffled(learners.into_keys().collect()).into_iter().cycle().take(4) {
-            self.strike(Kind::Lag, server);
-            self.await_healing().await;
-            // The server must catch up, or the next lag would stop all commits.
-            self.world.sleep(REST / 4).await;
+            self.lag(server).await;
         }
+    }
+
+    async fn lag(&mut self, server: Actor) {
+        self.strike(Kind::Lag, server);
+        self.await_healing().await;
+        // The server must catch up, or the next lag would stop all commits.
+        self.world.sleep(REST / 4).await;
     }
 
     /// Strikes at a point if one comes up, and otherwise at a process that is in a long wait.
@@ -203,10 +232,20 @@ impl Explorer<'_> {
     }
 
     fn strike(&mut self, kind: Kind, victim: Actor) {
-        if !self.is_over() && self.chaos.lock().may_strike(victim) {
-            let strike = Strike { victim: Some(victim), ..kind.draw(&mut self.rng, self.round) };
-            self.world.inject(self.began, strike, "");
+        if self.may_strike(victim) {
+            let strike = kind.draw(&mut self.rng, self.round);
+            self.inject(strike, victim);
         }
+    }
+
+    fn inject(&self, strike: Strike, victim: Actor) {
+        if self.may_strike(victim) {
+            self.world.inject(self.began, Strike { victim: Some(victim), ..strike }, "");
+        }
+    }
+
+    fn may_strike(&self, victim: Actor) -> bool {
+        !self.is_over() && self.chaos.lock().may_strike(victim)
     }
 
     async fn rest(&mut self) {
@@ -257,7 +296,12 @@ impl Explorer<'_> {
 
     /// Returns the time after which no step and no aimed fault begins.
     fn deadline(&self) -> Time {
-        self.began + self.duration + 2 * self.world.longest_timeout().max(Duration::from_secs(10))
+        let timeout = self.world.longest_timeout();
+        let overtime = match self.part {
+            Part::Scenarios => 2 * timeout.max(Duration::from_secs(10)),
+            Part::Appendix => timeout + APPENDIX,
+        };
+        self.began + self.duration + overtime
     }
 
     fn is_over(&self) -> bool {
