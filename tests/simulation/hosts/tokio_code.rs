@@ -66,6 +66,17 @@ fn errors_panics_and_threads_fail_the_world() {
 }
 
 #[test]
+fn panic_of_a_task_is_reported_instead_of_the_error_of_its_worker() {
+    let world = World::with(1, WorldConfig::default());
+    world.worker("billing", async |_| {
+        tokio::spawn(async { panic!("two invoices are equal") }).await.map_err(|_| "it failed")
+    });
+    let failure = world.run_for(seconds(5)).unwrap_err();
+    world.end();
+    assert!(matches!(&failure, Failure::Panicked { what, .. } if what.contains("two invoices")), "{failure}");
+}
+
+#[test]
 fn random_select_replays_with_the_flag_and_says_so_without_it() {
     let replayed = check_determinism(1, &WorldConfig::without_servers(), async |world: World| {
         let main = |_| async {

@@ -251,7 +251,14 @@ impl Checker {
         if !state.scope.includes(needs_one_history) {
             return;
         }
-        state.failure.get_or_insert(failure);
+        // A worker that awaits a task fails because of the task's panic, but the host reports that panic only at the end of its turn.
+        let is_cause = matches!(
+            (&state.failure, &failure),
+            (Some(Failure::HostFailed { at: failed, .. }), Failure::Panicked { at: panicked, .. }) if failed == panicked
+        );
+        if state.failure.is_none() || is_cause {
+            state.failure = Some(failure);
+        }
         drop(state);
         self.failed.store(true, Ordering::Relaxed);
     }
