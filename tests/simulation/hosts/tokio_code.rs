@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use quorate::Client;
+use quorate::service::shutdown_signal;
 use quorate_sim::{Failure, World, WorldConfig, check_determinism};
 use tokio::time::{Instant, interval, sleep};
 
@@ -74,6 +75,30 @@ fn panic_of_a_task_is_reported_instead_of_the_error_of_its_worker() {
     let failure = world.run_for(seconds(5)).unwrap_err();
     world.end();
     assert!(matches!(&failure, Failure::Panicked { what, .. } if what.contains("two invoices")), "{failure}");
+}
+
+#[test]
+fn sigterm_starts_the_shutdown_of_a_process_and_kills_one_without_a_handler() {
+    check(0..1, async |world: World| {
+        let graceful = world.host("graceful", async |_| {
+            shutdown_signal().unwrap().await;
+            sleep(seconds(2)).await;
+            Err("an error after the signal does not fail the world")
+        });
+        let careless = world.host("careless", |_| pending::<Result<(), String>>());
+        world.sleep(seconds(1)).await;
+        graceful.send_sigterm();
+        careless.send_sigterm();
+        world.sleep(seconds(1)).await;
+        assert_eq!((graceful.is_running(), careless.is_running()), (true, false));
+        graceful.exited().await;
+
+        // A signal for a process that has exited does not reach the next one.
+        graceful.send_sigterm();
+        graceful.restart();
+        world.sleep(seconds(5)).await;
+        assert!(graceful.is_running());
+    });
 }
 
 #[test]
