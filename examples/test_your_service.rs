@@ -132,7 +132,7 @@ async fn nothing_is_lost(world: World, fenced: bool) -> Result<(), String> {
 }
 
 fn main() -> Result<(), Box<dyn Error>> {
-    // This example runs the seeds itself instead of calling `quorate_sim::check`, because it expects the test to fail.
+    // This example runs the seeds itself instead of calling `quorate_sim::simulate`, because it expects the test to fail.
     let found = (0..100).find_map(|seed| {
         let world = World::new(seed);
         let ran = world.run(nothing_is_lost(world.clone(), false));
@@ -144,7 +144,7 @@ fn main() -> Result<(), Box<dyn Error>> {
 
     // In a `#[test]` function, this call is all you need. A failure names its seed and shows the events that led to
     // it.
-    quorate_sim::check(0..200, async |world: World| {
+    quorate_sim::simulate(0..200, async |world: World| {
         nothing_is_lost(world, true).await.unwrap_or_else(|log| panic!("{log}"));
     });
     println!("the fenced version: 200 worlds, and nothing was lost");

@@ -13,7 +13,7 @@ use futures::future::{BoxFuture, join_all};
 use quorate::service::BoxError;
 use quorate::transport::{Transport, conformance};
 use quorate::{Lane, Node, Server, ServerId};
-use quorate_sim::{World, WorldConfig, check_with};
+use quorate_sim::{World, WorldConfig, simulate_with};
 use tokio::time::sleep;
 
 use requests::{Requests, Rpc};
@@ -114,7 +114,7 @@ fn nodes(servers: &Mutex<Vec<Arc<Server>>>) -> Vec<Node> {
 
 #[test]
 fn transport_passes_the_conformance_suite() {
-    check_with(0..1, &WorldConfig::without_servers(), async |world: World| {
+    simulate_with(0..1, &WorldConfig::without_servers(), async |world: World| {
         let outcome = Arc::new(Mutex::new(None));
         let shared = outcome.clone();
         let suite = world.host("suite", move |_| {
@@ -132,7 +132,7 @@ fn transport_passes_the_conformance_suite() {
 
 #[test]
 fn first_leader_remains_through_idle_time_and_a_hundred_writes_a_second() {
-    check_with(0..20, &WorldConfig::without_servers(), async |world: World| {
+    simulate_with(0..20, &WorldConfig::without_servers(), async |world: World| {
         let servers = Regions::new(usize::MAX).start_servers(&world);
         world.sleep(10 * SECOND).await;
         let clients: Vec<_> = servers.lock().unwrap().iter().map(|server| server.client().unwrap()).collect();
@@ -158,7 +158,7 @@ fn first_leader_remains_through_idle_time_and_a_hundred_writes_a_second() {
 
 #[test]
 fn servers_with_a_request_for_each_frame_name_their_transport_in_every_problem() {
-    check_with(0..3, &WorldConfig::without_servers(), async |world: World| {
+    simulate_with(0..3, &WorldConfig::without_servers(), async |world: World| {
         let servers = Regions::new(1).start_servers(&world);
         let mut problems = BTreeSet::new();
         for _ in 0..120 {

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use quorate::machine::{Context, Machine};
 use quorate::service::BoxError;
 use quorate::{Server, SessionId, WallTime, Zxid};
-use quorate_sim::{Host, World, WorldConfig, check_with};
+use quorate_sim::{Host, World, WorldConfig, simulate_with};
 use tokio::time::{sleep, timeout};
 
 use store::{Range, Store, Transaction, Write, commit, read};
@@ -80,7 +80,7 @@ async fn until_each_serves(world: &World, ledger: &Mutex<Ledger>) {
 
 #[test]
 fn transactions_are_whole_and_never_lost_under_faults() {
-    check_with(0..3, &WorldConfig::without_servers(), async |world: World| {
+    simulate_with(0..3, &WorldConfig::without_servers(), async |world: World| {
         let (_, ledger) = start(&world);
         world.explore(10 * SECOND).await;
         until_each_serves(&world, &ledger).await;
@@ -90,7 +90,7 @@ fn transactions_are_whole_and_never_lost_under_faults() {
 
 #[test]
 fn store_serves_while_each_replica_in_turn_is_isolated_for_longer_than_its_session() {
-    check_with(0..1, &WorldConfig::without_servers(), async |world: World| {
+    simulate_with(0..1, &WorldConfig::without_servers(), async |world: World| {
         let (hosts, ledger) = start(&world);
         until_each_serves(&world, &ledger).await;
         for (isolated, host) in hosts.iter().enumerate() {

@@ -16,7 +16,7 @@ use quorate::peer::Limits;
 use quorate::recipes::{RecipeError, Run};
 use quorate::service::BoxError;
 use quorate::{Client, Server, SessionId, WallTime, Zxid};
-use quorate_sim::{World, WorldConfig, check_with};
+use quorate_sim::{World, WorldConfig, simulate_with};
 use tokio::time::sleep;
 
 use batch::{Batched, Batcher};
@@ -44,7 +44,7 @@ async fn connect() -> Result<Client, BoxError> {
 
 /// Runs `test` on a separate host, and kills and restarts the leader meanwhile.
 fn with_failover<F: Future<Output = Result<(), BoxError>> + Send + 'static>(test: fn() -> F) {
-    check_with(0..2, &WorldConfig::without_servers(), move |world: World| async move {
+    simulate_with(0..2, &WorldConfig::without_servers(), move |world: World| async move {
         for name in ["app-0.app", "app-1.app", "app-2.app"] {
             world.host(name, |ip| serve(format!("{ip}:7100")));
         }

@@ -15,7 +15,7 @@ use futures::future::join;
 use quorate::recipes::{Config, Shard, Term};
 use quorate::{Client, SeededRng, Zxid};
 use quorate_admin::AdminService;
-use quorate_sim::{Host, World, WorldConfig, check_determinism, check_with};
+use quorate_sim::{Host, World, WorldConfig, check_determinism, simulate_with};
 use tokio::time::sleep;
 
 use counter::{Counter, read_count};
@@ -221,7 +221,7 @@ async fn heal(world: &World, machines: &[Machine], ledger: &Ledger) {
 
 #[test]
 fn replicas_stay_one_ensemble_with_one_owner_for_each_shard() {
-    check_with(0..3, &WorldConfig::without_servers(), |world| run_with_faults(world, false));
+    simulate_with(0..3, &WorldConfig::without_servers(), |world| run_with_faults(world, false));
 }
 
 #[test]

@@ -19,7 +19,7 @@ use axum::routing::put;
 use quorate::SeededRng;
 use quorate::recipes::Route;
 use quorate::service::{BoxError, shutdown_signal};
-use quorate_sim::{World, WorldConfig, check_determinism, check_with, net};
+use quorate_sim::{World, WorldConfig, check_determinism, net, simulate_with};
 use tokio::time::{Instant, sleep, timeout};
 
 use app::{App, MAX_JOB_LEN};
@@ -150,7 +150,7 @@ async fn loses_no_job(world: World) {
 
 #[test]
 fn accepted_jobs_run_under_faults() {
-    check_with(0..4, &WorldConfig::without_servers(), loses_no_job);
+    simulate_with(0..4, &WorldConfig::without_servers(), loses_no_job);
 }
 
 /// What the owner does with each request in the tests of the forwarder.
@@ -176,7 +176,7 @@ struct Forwarded {
 
 /// Sends one request to replica 0, whose router always names replica 1.
 fn forward_to(owner: Owner, check: fn(Forwarded)) {
-    check_with(0..1, &WorldConfig::without_servers(), move |world: World| async move {
+    simulate_with(0..1, &WorldConfig::without_servers(), move |world: World| async move {
         let arrivals = Shared::<[usize; 2]>::default();
         for number in 0..if matches!(owner, Owner::IsDown) { 1 } else { 2 } {
             let arrivals = Arc::clone(&arrivals);
@@ -267,7 +267,7 @@ fn request_that_may_have_been_executed_is_not_retried() {
 
 #[test]
 fn bad_jobs_are_rejected() {
-    check_with(0..1, &WorldConfig::without_servers(), async |world: World| {
+    simulate_with(0..1, &WorldConfig::without_servers(), async |world: World| {
         (0..3).for_each(|number| start_replica(&world, number, app_of(number, &Shared::default()), false));
         await_service(&world, 0).await;
         let caller = world.host("caller", |_| async {
@@ -285,7 +285,7 @@ fn bad_jobs_are_rejected() {
 
 #[test]
 fn empty_replicas_do_not_bootstrap_if_that_is_disabled() {
-    check_with(0..1, &WorldConfig::without_servers(), async |world: World| {
+    simulate_with(0..1, &WorldConfig::without_servers(), async |world: World| {
         for number in 0..3 {
             start_replica(
                 &world,

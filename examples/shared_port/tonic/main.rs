@@ -42,14 +42,14 @@ async fn main() -> demo::Result {
 #[cfg(test)]
 mod tests {
     use hyper_util::rt::TokioIo;
-    use quorate_sim::{World, WorldConfig, check_with, net};
+    use quorate_sim::{World, WorldConfig, net, simulate_with};
     use tonic::transport::{Endpoint, Uri};
 
     use super::*;
 
     #[test]
     fn call_crosses_the_network_of_the_simulator() {
-        check_with(0..1, &WorldConfig::without_servers(), async |world: World| {
+        simulate_with(0..1, &WorldConfig::without_servers(), async |world: World| {
             world.host("server", |_| async {
                 let router = Server::builder().add_service(quorum_server::QuorumServer::new(streams()));
                 demo::Result::Ok(router.serve_with_incoming(net::listen(80)?).await?)

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures::future::try_join_all;
 use quorate::service::{BoxError, ServiceHandle};
-use quorate_sim::{World, WorldConfig, check_with, net};
+use quorate_sim::{World, WorldConfig, net, simulate_with};
 use tokio::sync::Notify;
 use tokio::time::sleep;
 
@@ -41,7 +41,7 @@ async fn call(host: &'static str, ledger: Shared<Ledger>) -> Result<(), BoxError
 
 #[test]
 fn rollout_fails_no_request_and_neither_repeats_nor_skips_a_ticket() {
-    check_with(0..2, &WorldConfig::without_servers(), async |world: World| {
+    simulate_with(0..2, &WorldConfig::without_servers(), async |world: World| {
         let replicas = HOSTS.map(|name| {
             let signal = Arc::new(Notify::new());
             (

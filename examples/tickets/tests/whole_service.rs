@@ -12,7 +12,7 @@ use axum::response::{IntoResponse as _, Response};
 use quorate::recipes::{Leadership, RecipeError, Registration, Registry, Router, Run, Shard, Shards};
 use quorate::service::{BoxError, ServiceHandle, SessionScope, shutdown_signal};
 use quorate::{Client, CreateMode, ErrorCode};
-use quorate_sim::{World, WorldConfig, check_with, net};
+use quorate_sim::{World, WorldConfig, net, simulate_with};
 use tokio::time::{sleep, timeout};
 
 use crate::counter::{Count, increment, increment_in};
@@ -179,7 +179,7 @@ async fn explore(world: World, place: Place) -> Shared<Ledger> {
 
 #[test]
 fn no_acknowledged_count_repeats() {
-    check_with(0..3, &WorldConfig::without_servers(), async |world: World| {
+    simulate_with(0..3, &WorldConfig::without_servers(), async |world: World| {
         let ledger = explore(world.clone(), Place::ShardState).await;
         let ledger = ledger.lock().unwrap();
         assert_eq!(ledger.repeated, None);
