@@ -1,11 +1,10 @@
 //! A fuzz target, and its limits for one input.
 
-use std::alloc::{GlobalAlloc, Layout, System};
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 use std::{env, fs};
 
+use peak_alloc::PeakAlloc;
 use rustix::time::{ClockId, clock_gettime};
 
 /// The processor time that one input may take. Real time would depend on the load of the machine.
@@ -32,10 +31,10 @@ impl Target {
     ///
     /// If the check fails, or has taken too much time or memory.
     pub fn run(&self, input: &[u8]) {
-        let (began, before) = (processor_time(), NOW.load(Ordering::Relaxed));
-        PEAK.store(before, Ordering::Relaxed);
+        let (began, before) = (processor_time(), HEAP.current_usage());
+        HEAP.reset_peak_usage();
         (self.check)(input);
-        let (time, memory) = (processor_time() - began, PEAK.load(Ordering::Relaxed).saturating_sub(before));
+        let (time, memory) = (processor_time() - began, HEAP.peak_usage().saturating_sub(before));
         let len = input.len();
         assert!(time <= MAX_TIME, "{time:?} for an input of {len} bytes");
         assert!(memory <= self.base_memory + MEMORY_PER_BYTE * len, "{memory} bytes for an input of {len}");
@@ -54,27 +53,5 @@ fn processor_time() -> Duration {
     clock_gettime(ClockId::ProcessCPUTime).try_into().expect("the time is not negative")
 }
 
-/// The number of bytes that are allocated now, and its maximum since the last reset.
-static NOW: AtomicUsize = AtomicUsize::new(0);
-static PEAK: AtomicUsize = AtomicUsize::new(0);
-
-struct Counting;
-
-// SAFETY: the system's allocator does everything; only the sizes are counted.
-unsafe impl GlobalAlloc for Counting {
-    unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
-        let now = NOW.fetch_add(layout.size(), Ordering::Relaxed) + layout.size();
-        PEAK.fetch_max(now, Ordering::Relaxed);
-        // SAFETY: the caller keeps the contract of this trait.
-        unsafe { System.alloc(layout) }
-    }
-
-    unsafe fn dealloc(&self, pointer: *mut u8, layout: Layout) {
-        NOW.fetch_sub(layout.size(), Ordering::Relaxed);
-        // SAFETY: the caller keeps the contract of this trait.
-        unsafe { System.dealloc(pointer, layout) }
-    }
-}
-
 #[global_allocator]
-static ALLOCATOR: Counting = Counting;
+static HEAP: PeakAlloc = PeakAlloc;
