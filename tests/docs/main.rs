@@ -13,4 +13,5 @@ mod method_order;
 mod reference;
 mod repository;
 mod scenarios;
+mod unsafe_code;
 mod words;
