@@ -10,13 +10,13 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 
 root=$PWD
-crates=(quorate quorate-admin quorate-server quorate-sim quorate-zookeeper)
+crates=(quorate quorate-admin quorate-server quorate-sim quorate-sim-libc quorate-zookeeper)
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 
-# block LANGUAGE PAGE: prints the first block of code in that language on a page.
+# block LANGUAGE PAGE [N]: prints the first block of code in that language on a page, or the Nth.
 block() {
-    awk -v start="^\`\`\`$1" 'inside && /^```/ { exit } inside; $0 ~ start { inside = 1 }' "$root/$2"
+    awk -v start="^\`\`\`$1" -v n="${3:-1}" 'inside && /^```/ { exit } inside; $0 ~ start && --n == 0 { inside = 1 }' "$root/$2"
 }
 
 # Follows the guide in a new project, with no settings but those of the guide.
@@ -27,8 +27,9 @@ first_test() (
     ln -s "$root" quorate
     eval "$(block sh "$setup")"
     { block toml "$setup"; block toml "$testing"; } >>Cargo.toml
-    mkdir tests
-    { block rust "$testing" | sed 's/^quorate_sim::check/#[test] fn stays_registered() { &/'; echo '}'; } >tests/quorum.rs
+    mkdir tests .cargo
+    block toml "$testing" 2 >.cargo/config.toml
+    { block rust "$testing" | sed 's/^quorate_sim::simulate/#[test] fn stays_registered() { &/'; echo '}'; } >tests/quorum.rs
 
     TIMEFORMAT='from nothing to the result: %U s user, %S s system'
     time cargo test >test.log 2>&1 || true
