@@ -1,13 +1,20 @@
 //! The clocks and the random numbers of one thread.
 //!
-//! An allocator, a signal handler or the destructor of a thread-local value may call an override. So nothing here allocates, locks, panics or
-//! calls foreign code, and the state has no destructor.
+//! An allocator, a signal handler or the destructor of a thread-local value may call an override. So nothing here allocates, locks or panics,
+//! and the state has no destructor.
 
 use std::cell::Cell;
 
 /// After this many readings in one virtual instant, each further reading takes a microsecond. Otherwise a loop that waits for the clock,
 /// such as `recv_timeout` or the calibration of the crate quanta, would never end.
 const FREE_READINGS: u32 = 10_000;
+
+/// After the thread has blocked this often between the readings of one virtual instant, the clocks follow each further real wait.
+/// Otherwise a loop that sleeps until a deadline, or a timeout of parking_lot, would wait for all of the [`FREE_READINGS`].
+const FREE_WAITS: u32 = 8;
+
+/// A shorter gap between two readings is not treated as a wait.
+const SHORTEST_WAIT: i64 = 1_000;
 
 thread_local! {
     static STATE: Cell<Option<State>> = const { Cell::new(None) };
@@ -17,12 +24,18 @@ thread_local! {
 #[derive(Clone, Copy)]
 pub(crate) struct State {
     /// The simulator's time.
-    now: u64,
-    /// The time that the thread has spent sleeping or spinning, while the simulator's time stood still. The clocks keep this lead, so
+    now: i64,
+    /// The time that the thread has spent waiting for its clocks, while the simulator's time stood still. The clocks keep this lead, so
     /// that they advance by the whole length of each later wait.
-    lead: u64,
+    lead: i64,
     /// How often a clock was read since `now` last changed.
     readings: u32,
+    /// How often the thread has blocked between those readings.
+    waits: u32,
+    /// The real time of the last reading.
+    last_reading: i64,
+    /// The system's count at the last long gap between two readings.
+    blocking_calls: i64,
     /// The wall clock at the time zero, since the Unix epoch.
     wall_origin: i64,
     random: u64,
@@ -30,7 +43,16 @@ pub(crate) struct State {
 
 impl State {
     pub(crate) const fn new(seed: u64, wall_origin: i64) -> Self {
-        Self { now: 0, lead: 0, readings: 0, wall_origin, random: seed }
+        Self {
+            now: 0,
+            lead: 0,
+            readings: 0,
+            waits: 0,
+            last_reading: 0,
+            blocking_calls: 0,
+            wall_origin,
+            random: seed,
+        }
     }
 
     /// Makes this the state of the current thread.
@@ -46,35 +68,48 @@ impl State {
         Some(result)
     }
 
-    pub(crate) const fn advance_to(&mut self, now: u64) {
+    pub(crate) fn advance_to(&mut self, now: u64) {
+        let now = i64::try_from(now).unwrap_or(i64::MAX);
         if now > self.now {
             self.now = now;
             self.readings = 0;
+            self.waits = 0;
         }
-    }
-
-    pub(crate) const fn add_sleep(&mut self, length: u64) {
-        self.lead = self.lead.saturating_add(length);
     }
 
     pub(crate) const fn replace_wall_origin(&mut self, wall_origin: i64) -> i64 {
         std::mem::replace(&mut self.wall_origin, wall_origin)
     }
 
-    /// Reads the monotonic clock.
-    ///
-    /// It starts at zero because the kernel compares the deadline of a blocking wait with the real uptime. With a later start, such a
-    /// wait could last for days.
-    pub(crate) fn read_monotonic(&mut self) -> i64 {
+    /// Handles a reading of a clock at the real time `real_now`, and advances the clocks if the thread is evidently waiting for them.
+    pub(crate) fn count_reading(&mut self, real_now: i64, count_blocking_calls: fn() -> i64) {
+        let gap = real_now.saturating_sub(std::mem::replace(&mut self.last_reading, real_now));
         self.readings = self.readings.saturating_add(1);
         if self.readings > FREE_READINGS {
-            self.add_sleep(1);
+            self.lead = self.lead.saturating_add(1);
         }
-        i64::try_from(self.now.saturating_add(self.lead)).unwrap_or(i64::MAX)
+        if self.readings == 1 || gap < SHORTEST_WAIT {
+            return;
+        }
+        let count = count_blocking_calls();
+        if count > std::mem::replace(&mut self.blocking_calls, count) {
+            self.waits = self.waits.saturating_add(1);
+            if self.waits > FREE_WAITS {
+                self.lead = self.lead.saturating_add(gap);
+            }
+        }
     }
 
-    pub(crate) fn read_wall(&mut self) -> i64 {
-        self.wall_origin.saturating_add(self.read_monotonic())
+    /// Returns the monotonic clock.
+    ///
+    /// It starts at zero because the kernel compares the deadline of std's blocking waits with the real uptime. With a later start,
+    /// such a wait could last for days.
+    pub(crate) const fn monotonic(&self) -> i64 {
+        self.now.saturating_add(self.lead)
+    }
+
+    pub(crate) const fn wall(&self) -> i64 {
+        self.wall_origin.saturating_add(self.monotonic())
     }
 
     /// Returns the highest byte of SplitMix64's next number. A generator from a crate could not promise the rules of this module.

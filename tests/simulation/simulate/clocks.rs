@@ -67,7 +67,7 @@ fn code_that_waits_for_the_clock_ends() {
         while began.elapsed() < millis(20) {
             thread::sleep(millis(5));
         }
-        assert_eq!(began.elapsed(), millis(20));
+        assert!(parking_lot::Condvar::new().wait_for(&mut Mutex::new(()).lock(), millis(20)).timed_out());
         while began.elapsed() < millis(100) {}
         let (_sender, receiver) = mpsc::channel::<()>();
         assert!(receiver.recv_timeout(millis(50)).is_err());
@@ -84,6 +84,20 @@ fn code_that_waits_for_the_clock_ends() {
         let began = Instant::now();
         world.sleep(millis(10)).await;
         assert_eq!(began.elapsed(), millis(10));
+    });
+}
+
+#[test]
+fn neither_computing_nor_a_few_real_waits_move_the_clock() {
+    simulate_alone(0..1, async |_: World| {
+        let began = Instant::now();
+        for turn in 0..50 {
+            std::hint::black_box((0..100_000_u64).map(std::hint::black_box).sum::<u64>());
+            if turn < 3 {
+                thread::sleep(millis(2));
+            }
+            assert_eq!(began.elapsed(), Duration::ZERO);
+        }
     });
 }
 
