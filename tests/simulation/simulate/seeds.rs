@@ -42,6 +42,7 @@ fn report_with_threads(threads: &str, test: impl FnOnce()) -> Option<String> {
 #[test]
 fn report_does_not_depend_on_the_number_of_threads() {
     async fn register(client: Client) -> Result<(), BoxError> {
+        tracing::info!(attempt = %uuid::Uuid::new_v4(), "registering");
         client.create("/api", uuid::Uuid::new_v4().to_string()).ephemeral().if_absent().await?;
         tracing::info!("registered at {}", chrono::Utc::now());
         std::future::pending().await

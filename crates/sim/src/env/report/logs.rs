@@ -3,6 +3,7 @@
 use std::fmt;
 
 use tracing::field::Field;
+use tracing::level_filters::LevelFilter;
 use tracing::span::{Attributes, Id, Record};
 use tracing::subscriber::Interest;
 use tracing::{Event, Level, Metadata, Subscriber};
@@ -16,6 +17,10 @@ impl Subscriber for LogRecorder {
     /// The answer is cached for all threads, and those may have other subscribers.
     fn register_callsite(&self, _: &'static Metadata<'static>) -> Interest {
         Interest::sometimes()
+    }
+
+    fn max_level_hint(&self) -> Option<LevelFilter> {
+        Some(LevelFilter::INFO)
     }
 
     fn enabled(&self, metadata: &Metadata<'_>) -> bool {

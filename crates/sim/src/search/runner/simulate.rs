@@ -7,16 +7,15 @@ use std::thread;
 use futures::future::LocalBoxFuture;
 use parking_lot::Mutex;
 
-use super::investigation::{Investigation, Run, Trial};
+use super::investigation::{Investigation, Output, Run, Trial};
 use super::threads::{self, Core};
 use super::{Statements, chosen_seeds, fail_test};
 use crate::env::DIVERGENCE_ADVICE;
-use crate::env::report::panics;
 use crate::{World, WorldConfig};
 
 /// What can still keep a seed from replaying if the overrides of libc work.
-const ADVICE: &str = "Look for threads, I/O, `select!`, hash maps from other crates than std, rand 0.8, and state that outlives a run, \
-    such as a `static`";
+const ADVICE: &str = "Look for threads, I/O, `select!`, hash maps from other crates than std, rand 0.8, random values in the spans of \
+    a `tracing` subscriber, and state that outlives a run, such as a `static`";
 
 /// Runs a test once per seed, each time in a new [`World`] of three servers. Call it from a `#[test]` function to test a service that
 /// uses quorate. Requires the feature `simulate`.
@@ -117,7 +116,7 @@ impl<'a, 'b> Simulation<'a, 'b> {
             return statements.assert_all_have_held();
         };
         // This run prints its panic, with a backtrace if one was requested. It also replaces a run that has initialised a `static`.
-        let again = threads::run(seed, || self.trial(seed).run());
+        let again = threads::run(seed, || self.trial(seed).run_with(first_output()));
         let run =
             if again.failed.is_some() { again } else { run.unwrap_or_else(|panic| resume_unwind(panic)) };
         if let Some(failed) = run.failed {
@@ -136,8 +135,8 @@ impl<'a, 'b> Simulation<'a, 'b> {
                 }
                 threads::spawn(scope, core, seed, move || {
                     // No panic is printed, because an earlier seed may still fail and be reported instead.
-                    let run = || panics::collect(true, || self.trial(seed).run()).0;
-                    let run = catch_unwind(AssertUnwindSafe(run));
+                    let output = Output { prints_panics: false, ..first_output() };
+                    let run = catch_unwind(AssertUnwindSafe(|| self.trial(seed).run_with(output)));
                     results.lock().add(index, seed, run);
                 });
             }
@@ -147,6 +146,12 @@ impl<'a, 'b> Simulation<'a, 'b> {
     fn trial(&self, seed: u64) -> Trial<'a, 'b> {
         Trial { seed, config: self.config, test: self.test }
     }
+}
+
+/// Returns the output of a run that is no replay. A replay records the log, and so evaluates the arguments of `info!`, which may draw
+/// random numbers. So the first run does that too, unless the test wants the log for itself.
+fn first_output() -> Output {
+    Output { prints_panics: true, records_logs: threads::subscriber().is_none() }
 }
 
 impl Results {
