@@ -90,6 +90,7 @@ fn sigterm_starts_the_shutdown_of_a_process_and_kills_one_without_a_handler() {
         graceful.send_sigterm();
         careless.send_sigterm();
         world.sleep(seconds(1)).await;
+        graceful.send_sigterm();
         assert_eq!((graceful.is_running(), careless.is_running()), (true, false));
         graceful.exited().await;
 
