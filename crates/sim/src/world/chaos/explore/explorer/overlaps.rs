@@ -4,6 +4,7 @@ use quorate::peer::Role;
 
 use super::{Explorer, REST};
 use crate::Actor;
+use crate::env::report::timeline::ClientView;
 use crate::world::chaos::explore::kind::Kind;
 use crate::world::chaos::strike::Strike;
 
@@ -11,11 +12,13 @@ impl Explorer<'_> {
     pub(super) async fn missed_restart(&mut self) {
         self.await_calm().await;
         let mut processes = self.shuffled(self.processes());
-        processes.sort_by_key(|process| !self.is_watching(*process));
+        processes.sort_by_key(|process| !self.has_client(*process, |client| !client.watches.is_empty()));
         let Some((sleeper, others)) = processes.split_first() else { return };
         self.strike(Kind::LongStall, *sleeper);
-        for other in others {
-            self.strike(Kind::Shutdown, *other);
+        let (replicas, others): (Vec<_>, Vec<_>) = others.iter().partition(|it| self.role_of(**it).is_some());
+        // Replicas without persistent disks survive only one restart at a time.
+        for other in others.into_iter().chain(replicas.first().copied()) {
+            self.strike(Kind::Shutdown, other);
         }
         self.await_healing().await;
     }
@@ -25,21 +28,24 @@ impl Explorer<'_> {
         if self.is_over() {
             return;
         }
-        let (timeout, processes) = (self.world.longest_timeout(), self.shuffled(self.processes()));
+        let mut processes = self.shuffled(self.processes());
+        // Nothing waits for the expiry of a process without a session, such as a fake database, so its users need not survive this pause.
+        processes.retain(|process| self.has_client(*process, |client| client.session.is_some()));
         let Some(first) = self.likely_leader().or(processes.first().copied()) else { return };
         // The successor works for two rests, and its session needs the other two to expire.
-        let length = timeout + 4 * REST;
+        let length = self.world.longest_timeout() + 4 * REST;
         let freeze = Kind::Freeze.draw(&mut self.rng, self.round);
         self.inject(Strike { length, ..freeze }, first);
         self.world.await_sessions(|| self.chaos.lock().spared.is_none() || self.is_over()).await;
         self.world.sleep(2 * REST).await;
+        let successor = self.likely_leader();
         for other in processes.into_iter().filter(|process| *process != first) {
-            // A pause of the servers would end the quorum, without which no session expires.
-            if self.world.running_servers().contains_key(&other) {
-                self.strike(Kind::Shutdown, other);
-            } else {
+            if self.role_of(other).is_none() {
                 let stall = Kind::Stall.draw(&mut self.rng, self.round);
                 self.inject(Strike { length, ..stall }, other);
+            } else if successor == Some(other) {
+                // A pause of a second server could end the quorum, without which no session expires.
+                self.strike(Kind::Shutdown, other);
             }
         }
         self.await_healing().await;
@@ -82,9 +88,9 @@ impl Explorer<'_> {
         [chaos.last_owner, chaos.last_writer].into_iter().flatten().find(|it| processes.contains(it))
     }
 
-    fn is_watching(&self, process: Actor) -> bool {
+    fn has_client(&self, process: Actor, condition: fn(&ClientView) -> bool) -> bool {
         let timeline = self.world.inner().timeline.lock();
-        timeline.clients.values().any(|client| client.process == process && !client.watches.is_empty())
+        timeline.clients.values().any(|client| client.process == process && condition(client))
     }
 
     /// Returns the role of the server in a process, if it has one.
