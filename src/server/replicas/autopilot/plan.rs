@@ -73,9 +73,18 @@ impl Situation {
         let has_newcomer = self.staying.keys().any(|other| !self.members.contains_key(other));
         if entry.votes {
             is_claimed && (self.is_dead(server) || is_away && has_newcomer)
+        } else if is_claimed {
+            self.is_dead(server) || is_away
         } else {
-            self.is_dead(server) || is_away && is_claimed
+            // The stopping voters wait for an observer only while it is a member.
+            self.is_dead(server) && !self.is_quorum_stopping()
         }
+    }
+
+    /// Returns whether the voters that are not stopping are too few for a quorum.
+    fn is_quorum_stopping(&self) -> bool {
+        let stopping = voters(&self.members).filter(|server| self.stopping.contains(server)).count();
+        2 * stopping >= voters(&self.members).count()
     }
 
     fn is_dead(&self, server: ServerId) -> bool {
@@ -279,6 +288,16 @@ mod tests {
             |members, synced| plan(&Situation { overdue: ids(&[3, 5]), ..situation(members, synced, "") });
         assert_eq!(overdue("1A 2B 3C 4d 5e", &[1, 2]), list("1A 2B 3C 4d"));
         assert_eq!(overdue("1A 2B 3C 4d", &[1, 2, 4]), list("1A 2B 4D"));
+    }
+
+    #[test]
+    fn overdue_observer_remains_while_the_quorum_needs_a_successor() {
+        let stopping = |members, synced, stopping| {
+            plan(&Situation { overdue: ids(&[4]), stopping: ids(stopping), ..situation(members, synced, "") })
+        };
+        assert_eq!(stopping("1A 4d", &[1], &[1]), list("1A 4d"));
+        assert_eq!(stopping("1A 2B 3C 4d", &[1, 2, 3], &[1, 2]), list("1A 2B 3C 4d"));
+        assert_eq!(stopping("1A 2B 3C 4d", &[1, 2, 3], &[1]), list("1A 2B 3C"));
     }
 
     #[test]
