@@ -3,25 +3,34 @@ use std::hash::{Hash, Hasher};
 
 use serde::{Deserialize, Serialize};
 
+/// Implements the conversions between an id and its number.
+macro_rules! numbered_id {
+    ($id:ty) => {
+        impl $id {
+            /// Creates the id with this number.
+            #[must_use]
+            pub const fn new(number: u64) -> Self {
+                Self(number)
+            }
+
+            /// Returns the number.
+            #[must_use]
+            pub const fn number(self) -> u64 {
+                self.0
+            }
+        }
+    };
+}
+
+pub(super) use numbered_id;
+
 /// The id of a server, unique in its ensemble. ZooKeeper's `myid`.
 ///
 /// Among candidates with equally fresh histories, the one with the largest id becomes leader.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct ServerId(u64);
 
-impl ServerId {
-    /// Creates the id with this number.
-    #[must_use]
-    pub const fn new(number: u64) -> Self {
-        Self(number)
-    }
-
-    /// Returns the number.
-    #[must_use]
-    pub const fn number(self) -> u64 {
-        self.0
-    }
-}
+numbered_id!(ServerId);
 
 impl fmt::Display for ServerId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -41,19 +50,7 @@ impl fmt::Debug for ServerId {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct ClusterId(u64);
 
-impl ClusterId {
-    /// Creates the id with this number.
-    #[must_use]
-    pub const fn new(number: u64) -> Self {
-        Self(number)
-    }
-
-    /// Returns the number.
-    #[must_use]
-    pub const fn number(self) -> u64 {
-        self.0
-    }
-}
+numbered_id!(ClusterId);
 
 impl fmt::Display for ClusterId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -78,24 +75,14 @@ impl fmt::Debug for ClusterId {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct EnsembleId(u64);
 
+numbered_id!(EnsembleId);
+
 impl EnsembleId {
     /// What a server claims if it has a history, but no id: the release that wrote the data had none, or the id was lost.
     /// No ensemble has this id.
     pub(crate) const UNNAMED: Self = Self(0);
     const FROM_COPY: u64 = 1 << 63;
     const LOWER_HALF: u64 = u32::MAX as u64;
-
-    /// Creates the id with this number.
-    #[must_use]
-    pub const fn new(number: u64) -> Self {
-        Self(number)
-    }
-
-    /// Returns the number.
-    #[must_use]
-    pub const fn number(self) -> u64 {
-        self.0
-    }
 
     /// Returns the id of the copy whose data has this hash.
     pub(crate) const fn of_copy(hash: u64) -> Self {
@@ -249,19 +236,7 @@ impl fmt::Debug for Password {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 pub struct ClientId(u64);
 
-impl ClientId {
-    /// Creates the id with this number.
-    #[must_use]
-    pub const fn new(number: u64) -> Self {
-        Self(number)
-    }
-
-    /// Returns the number.
-    #[must_use]
-    pub const fn number(self) -> u64 {
-        self.0
-    }
-}
+numbered_id!(ClientId);
 
 /// The sequence number of a write in its session: 1, 2, 3 … for as long as the session exists, also across reconnects.
 ///
@@ -269,19 +244,9 @@ impl ClientId {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize)]
 pub struct RequestId(u64);
 
+numbered_id!(RequestId);
+
 impl RequestId {
-    /// Creates the id with this number.
-    #[must_use]
-    pub const fn new(number: u64) -> Self {
-        Self(number)
-    }
-
-    /// Returns the number.
-    #[must_use]
-    pub const fn number(self) -> u64 {
-        self.0
-    }
-
     /// Returns the id of the next write.
     #[must_use]
     pub const fn next(self) -> Self {

@@ -4,6 +4,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use super::Zxid;
+use super::id::numbered_id;
 
 /// The random id of one leader's attempt to establish an epoch. Every entry of the log contains it.
 ///
@@ -12,19 +13,7 @@ use super::Zxid;
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct LeadershipId(u64);
 
-impl LeadershipId {
-    /// Creates the id with this number.
-    #[must_use]
-    pub const fn new(number: u64) -> Self {
-        Self(number)
-    }
-
-    /// Returns the number.
-    #[must_use]
-    pub const fn number(self) -> u64 {
-        self.0
-    }
-}
+numbered_id!(LeadershipId);
 
 impl fmt::Debug for LeadershipId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
