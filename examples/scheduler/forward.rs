@@ -29,6 +29,9 @@ pub const PATIENCE: Duration = Duration::from_secs(15);
 /// A host that has lost power does not refuse connections, so without this limit one attempt would use up all of the time.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// No attempt begins with less time than this, because one that the deadline interrupts has an unknown outcome.
+const MIN_ATTEMPT: Duration = Duration::from_millis(100);
+
 const FIRST_BACKOFF: Duration = Duration::from_millis(5);
 const MAX_BACKOFF: Duration = Duration::from_millis(250);
 
@@ -82,7 +85,7 @@ pub async fn at_owner<F: Future<Output = Result<Response, BoxError>>>(
             Err(Failure::NotExecuted) if is_forwarded => {
                 return StatusCode::MISDIRECTED_REQUEST.into_response();
             }
-            Err(Failure::NotExecuted) if may_retry && Instant::now() + backoff < deadline => {
+            Err(Failure::NotExecuted) if may_retry && Instant::now() + backoff + MIN_ATTEMPT < deadline => {
                 sleep(backoff).await;
                 backoff = MAX_BACKOFF.min(2 * backoff);
             }
