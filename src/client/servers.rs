@@ -81,6 +81,7 @@ pub struct Demand {
 }
 
 /// The outcome of one dial.
+#[non_exhaustive]
 pub enum Dialled {
     /// A server is ready for the session request.
     Greeted {
