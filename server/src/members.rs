@@ -175,13 +175,13 @@ fn ask_members(settings: &ServerSettings) -> Result<String, Box<dyn Error>> {
 /// Refuses a new address at which another server answers. An address without an answer is allowed, because its server
 /// may start or move later.
 fn check_addresses(
-    Setup { settings, plan, .. }: &Setup,
+    Setup { plan, .. }: &Setup,
     current: &Ensemble,
     members: &Ensemble,
 ) -> Result<(), Box<dyn Error>> {
     let Some(peers) = &plan.peers else { return Ok(()) };
     let (cluster, unused) = (plan.node.peer.cluster, (Ipv4Addr::LOCALHOST, 0).into());
-    let security = peer_security(peers, settings.tls.peers.as_ref())?;
+    let security = peer_security(peers)?;
     let config = TcpConfig::new(cluster, plan.server(), unused, peers.addresses.clone(), security);
     for (server, _) in members.members() {
         let old = current.address(server).map(|line| &line.quorum);

@@ -35,7 +35,7 @@ pub(crate) fn lines(settings: &ServerSettings, plan: &ServerPlan) -> Vec<(String
         lines.push(("clientPort", listen.port.to_string()));
     }
     if let Some(secure) = &plan.clients.secure {
-        lines.push(("secureClientPort", secure.listen.port.to_string()));
+        lines.push(("secureClientPort", secure.port.to_string()));
     }
     lines.extend([
         ("dataDir", snapshots.display().to_string()),

@@ -124,7 +124,7 @@ impl Report {
         if let Some(tls) = &settings.admin.tls {
             self.check_port(tls).await;
         }
-        let peer_pem = settings.tls.peers.as_ref().and_then(|stores| self.check_stores(stores));
+        let peer_pem = settings.ensemble.security.stores().and_then(|stores| self.check_stores(stores));
         if settings.data_dir.as_os_str().is_empty() {
             return self.check_ports(&settings);
         }
@@ -202,7 +202,7 @@ impl Report {
     fn check_ports(&mut self, settings: &ServerSettings) {
         let ports = [
             ("clientPort", settings.clients.plain.as_ref().map(|plain| plain.port)),
-            ("secureClientPort", settings.clients.secure.as_ref().map(|secure| secure.listen.port)),
+            ("secureClientPort", settings.clients.secure.as_ref().map(|secure| secure.port)),
             ("admin.serverPort", settings.admin.address.as_ref().map(|admin| admin.port)),
             ("metricsProvider.httpPort", settings.metrics.as_ref().map(|metrics| metrics.port)),
         ];

@@ -26,7 +26,7 @@ pub(super) fn lines(settings: &ServerSettings, logins: &Logins, hosts: &[String]
         });
     }
     if let Some(secure) = &settings.clients.secure {
-        lines.push(format!("the client port {} is encrypted; {tls}", secure.listen.port));
+        lines.push(format!("the client port {} is encrypted; {tls}", secure.port));
     }
     lines.push(match &settings.ensemble.security {
         _ if settings.ensemble.standalone => "there is no port for other servers".to_owned(),

@@ -35,8 +35,9 @@ fn admin_server(settings: &ServerSettings, clients: &Clients) -> Option<String> 
     if needs_certificate || !admin.users.is_empty() || !settings.login.required_schemes.is_empty() {
         return None;
     }
-    let secure = clients.secure.iter().filter(|secure| secure.client_auth != ClientAuth::Need);
-    let mut without_certificate = clients.plain.iter().chain(secure.map(|secure| &secure.listen));
+    let is_optional = settings.tls.clients.as_ref().is_some_and(|tls| tls.client_auth != ClientAuth::Need);
+    let secure = if is_optional { clients.secure.as_ref() } else { None };
+    let mut without_certificate = clients.plain.iter().chain(secure);
     let is_as_open = |port: &Listen| {
         address.is_loopback() || is_on_all_addresses(port) || port.host.as_ref() == Some(&address.host)
     };

@@ -11,7 +11,7 @@ use quorate_zookeeper::words::{Word, WordSet};
 use super::java::JavaFlags;
 use super::server_settings::{
     BackupSettings, Clients, EnsembleServer, EnsembleSettings, FeatureSettings, Listen, PeerSecurity,
-    SecureListen, ServerSettings, StorageSettings, TimingSettings, TlsSettings,
+    ServerSettings, StorageSettings, TimingSettings, TlsSettings,
 };
 use super::settings::{Settings, Spelling};
 use super::stores::{self, ClientTlsSettings};
@@ -84,7 +84,7 @@ fn server(settings: &mut Settings, dynamic: Option<&Properties>, java: &JavaFlag
         data_log_dir: settings.text("dataLogDir").map(PathBuf::from),
         storage: storage(settings),
         features: features(settings),
-        tls: tls(settings, &clients, &ensemble.security),
+        tls: tls(settings, &clients),
         admin: admin::parse(settings, login.digest_algorithm),
         backups: backups(settings),
         metrics: metrics(settings),
@@ -212,14 +212,14 @@ fn max_buffer(settings: &mut Settings) -> u32 {
     u32::try_from(bytes).map_or(LARGEST_MAX_BUFFER, |bytes| bytes.min(LARGEST_MAX_BUFFER))
 }
 
-fn secure(settings: &mut Settings) -> Option<SecureListen> {
+fn secure(settings: &mut Settings) -> Option<Listen> {
     let host = settings.text("secureClientPortAddress");
     let entry = settings.entry("secureClientPort");
     let port = settings.port("secureClientPort").filter(|port| *port != 0);
-    let (client_auth, stores) = (stores::client_auth(settings), stores::parse(settings, "ssl"));
+    let stores = stores::parse(settings, "ssl");
     let (entry, port) = (entry?, port?);
     stores::check_port(settings, &entry, stores.as_ref());
-    Some(SecureListen { listen: Listen { host, port }, keys: stores?.files(), client_auth })
+    stores.map(|_| Listen { host, port })
 }
 
 fn peers(settings: &mut Settings, servers: &BTreeMap<u64, EnsembleServer>, standalone: bool) -> PeerSecurity {
@@ -244,7 +244,7 @@ fn peers(settings: &mut Settings, servers: &BTreeMap<u64, EnsembleServer>, stand
             settings.warn(&auth, "servers always require certificates from each other");
         }
         return match stores.filter(|stores| stores.trusted.is_some()) {
-            Some(stores) => PeerSecurity::Tls(stores.files()),
+            Some(stores) => PeerSecurity::Tls(Box::new(stores)),
             None => {
                 let fix = "write ssl.quorum.keyStore.location=/path/peer.pem (private key and certificates) and \
                      ssl.quorum.trustStore.location=/path/ca.pem (CA certificates)";
@@ -270,8 +270,8 @@ fn peers(settings: &mut Settings, servers: &BTreeMap<u64, EnsembleServer>, stand
     PeerSecurity::Unspecified
 }
 
-fn tls(settings: &mut Settings, clients: &Clients, security: &PeerSecurity) -> TlsSettings {
-    let (for_clients, for_peers) = (stores::parse(settings, "ssl"), stores::parse(settings, "ssl.quorum"));
+fn tls(settings: &mut Settings, clients: &Clients) -> TlsSettings {
+    let for_clients = stores::parse(settings, "ssl");
     let unified = settings.enabled("client.portUnification");
     let (protocols, suites) = (settings.list("ssl.enabledProtocols"), settings.list("ssl.ciphersuites"));
     let client_auth = stores::client_auth(settings);
@@ -283,7 +283,6 @@ fn tls(settings: &mut Settings, clients: &Clients, security: &PeerSecurity) -> T
             .filter(|_| clients.secure.is_some() || unified.is_some())
             .map(|stores| ClientTlsSettings { stores, client_auth, protocols, suites }),
         has_unified_port: unified.is_some(),
-        peers: for_peers.filter(|_| matches!(security, PeerSecurity::Tls(_))),
     }
 }
 

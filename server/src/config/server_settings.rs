@@ -10,7 +10,7 @@ use quorate_zookeeper::words::WordSet;
 
 use super::admin::AdminSettings;
 use super::login::LoginSettings;
-use super::stores::{ClientAuth, ClientTlsSettings, KeyFiles, Stores};
+use super::stores::{ClientTlsSettings, Stores};
 
 /// All that a `zoo.cfg` and its Java properties configure, by subject.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -116,15 +116,13 @@ pub(crate) struct FeatureSettings {
     pub(crate) audits: bool,
 }
 
-/// The TLS of the ports for clients and for other servers.
+/// The TLS of the ports for clients.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct TlsSettings {
     /// The TLS of the secure client port, and of the other one if `has_unified_port`.
     pub(crate) clients: Option<ClientTlsSettings>,
     /// `client.portUnification`.
     pub(crate) has_unified_port: bool,
-    /// The stores for the other servers, if `sslQuorum` is true.
-    pub(crate) peers: Option<Stores>,
 }
 
 /// One server of the ensemble.
@@ -146,7 +144,13 @@ pub enum PeerSecurity {
     /// `quorumInsecureTrustedNetwork=true`, a key that only quorate has.
     TrustedNetwork,
     /// `sslQuorum=true`.
-    Tls(KeyFiles),
+    Tls(Box<Stores>),
+}
+
+impl PeerSecurity {
+    pub(crate) fn stores(&self) -> Option<&Stores> {
+        if let Self::Tls(stores) = self { Some(stores) } else { None }
+    }
 }
 
 /// The ports and limits for clients.
@@ -155,7 +159,7 @@ pub struct Clients {
     /// `clientPort` and `clientPortAddress`.
     pub plain: Option<Listen>,
     /// `secureClientPort` and `secureClientPortAddress`.
-    pub secure: Option<SecureListen>,
+    pub secure: Option<Listen>,
     /// `maxClientCnxns`: the maximum number of connections from one address; 0 for no limit.
     pub per_address: u32,
     /// `maxCnxns`: the maximum number of connections in total. With 0, only the limit of open files and a fixed limit
@@ -187,17 +191,6 @@ pub struct Listen {
     pub host: Option<String>,
     /// The port.
     pub port: u16,
-}
-
-/// An address to listen at with TLS.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct SecureListen {
-    /// The address.
-    pub listen: Listen,
-    /// The key and the certificates.
-    pub keys: KeyFiles,
-    /// Whether clients must present a certificate.
-    pub client_auth: ClientAuth,
 }
 
 /// The settings of the storage.

@@ -16,15 +16,6 @@ impl fmt::Debug for Secret {
     }
 }
 
-/// PEM files for TLS.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct KeyFiles {
-    /// The file with the private key and its certificate chain.
-    pub keys: PathBuf,
-    /// The file with the trusted CA certificates.
-    pub authorities: Option<PathBuf>,
-}
-
 /// `ssl.clientAuth`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ClientAuth {
@@ -69,26 +60,6 @@ pub(crate) struct Store {
     pub(crate) file: PathBuf,
     pub(crate) password: Option<Secret>,
     pub(crate) password_file: Option<PathBuf>,
-}
-
-impl Stores {
-    pub(crate) fn of(files: &KeyFiles) -> Self {
-        let store = |name: &str, file: &PathBuf| Store {
-            name: name.into(),
-            file: file.clone(),
-            password: None,
-            password_file: None,
-        };
-        let trusted = files.authorities.as_ref().map(|file| store("trustStore", file));
-        Self { own: store("keyStore", &files.keys), key: None, trusted }
-    }
-
-    pub(super) fn files(&self) -> KeyFiles {
-        KeyFiles {
-            keys: self.own.file.clone(),
-            authorities: self.trusted.as_ref().map(|store| store.file.clone()),
-        }
-    }
 }
 
 /// Parses the stores whose keys begin with `prefix`. Returns `None` if there is no key store.

@@ -14,7 +14,7 @@ use tokio::time::{sleep, timeout};
 use super::certificates::Certificates;
 use super::sockets::bind_dual_stack;
 use super::trust_check::TrustCheck;
-use crate::config::{HostPort, PeerPlan, PlannedSecurity, Stores};
+use crate::config::{HostPort, PeerPlan, PeerSecurity};
 use crate::error::RunError;
 use crate::security::stores::Pem;
 
@@ -29,7 +29,7 @@ const BACKLOG: u32 = 1024;
 /// without peers.
 pub(super) async fn open(
     node: &NodeConfig,
-    (plan, stores): (Option<&PeerPlan>, Option<&Stores>),
+    plan: Option<&PeerPlan>,
     thread: &Handle,
     certificates: &mut Certificates,
 ) -> Result<Arc<dyn Transport>, RunError> {
@@ -49,7 +49,7 @@ pub(super) async fn open(
             if is_dual_stack { listen_on_both_stacks(config) } else { TcpTransport::bind(config) };
         Ok::<_, RunError>(Arc::new(transport?))
     };
-    let Some(stores) = stores else { return Ok(bind(security(plan, None)?)?) };
+    let Some(stores) = plan.security.stores() else { return Ok(bind(security(plan)?)?) };
     // The check replaces the security of this configuration with the certificates that it tries.
     let trust_check = TrustCheck(config_with(Security::LoopbackOnly));
     let transport = certificates.add("the other servers", stores, Some(trust_check), |pem| {
@@ -74,13 +74,11 @@ fn listen_on_both_stacks(config: TcpConfig) -> Result<TcpTransport, TransportErr
 }
 
 /// Reads the TLS files, if there are any.
-pub(crate) fn security(plan: &PeerPlan, stores: Option<&Stores>) -> Result<Security, RunError> {
+pub(crate) fn security(plan: &PeerPlan) -> Result<Security, RunError> {
     Ok(match &plan.security {
-        PlannedSecurity::Loopback => Security::LoopbackOnly,
-        PlannedSecurity::TrustedNetwork => Security::InsecureTrustedNetwork,
-        PlannedSecurity::Tls(files) => {
-            Security::MutualTls(Pem::read(stores.unwrap_or(&Stores::of(files)))?.for_peers())
-        }
+        PeerSecurity::Unspecified => Security::LoopbackOnly,
+        PeerSecurity::TrustedNetwork => Security::InsecureTrustedNetwork,
+        PeerSecurity::Tls(stores) => Security::MutualTls(Pem::read(stores)?.for_peers()),
     })
 }
 
@@ -159,7 +157,7 @@ mod tests {
             let plan = PeerPlan {
                 listen: HostPort::new(own, 2888),
                 addresses: [(ServerId::new(2), other.to_owned())].into(),
-                security: PlannedSecurity::TrustedNetwork,
+                security: PeerSecurity::TrustedNetwork,
             };
             let warning = loopback_warning(&plan, listen.parse().unwrap());
             assert_eq!(
