@@ -27,15 +27,20 @@ impl FormatList {
             );
             assert_eq!(&decode::<T>(&encoded).unwrap(), example);
             let kind = text.split(|c: char| !c.is_alphanumeric()).next().unwrap();
-            write!(self.0, "{name}::{kind} ").unwrap();
-            encoded.iter().for_each(|byte| write!(self.0, "{byte:02x}").unwrap());
-            self.0.push('\n');
+            self.add_record(&format!("{name}::{kind}"), example);
         }
         let next = decode::<T>(&[examples.len() as u8]).map_err(|error| error.to_string());
         assert!(
             next.as_ref().is_err_and(|error| error.contains("variant")),
             "{name}: add an example of {next:?}"
         );
+    }
+
+    /// Adds one line with the encoded bytes of `example`.
+    pub(crate) fn add_record(&mut self, name: &str, example: &impl Serialize) {
+        write!(self.0, "{name} ").unwrap();
+        encode(example).unwrap().iter().for_each(|byte| write!(self.0, "{byte:02x}").unwrap());
+        self.0.push('\n');
     }
 
     /// Like [`add`](Self::add), for a type whose kinds have no fields.

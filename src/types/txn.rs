@@ -21,20 +21,11 @@ pub struct Transaction {
     pub txn: Txn,
 }
 
-/// A transaction as the log stores it. Its first byte is the variant index, which serves as the schema version.
-///
-/// In an ensemble with machines, decode an entry as `(EntryKind, Transaction)` instead.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub enum LoggedTransaction<T = Transaction> {
-    /// The first schema.
-    V1(T),
-}
-
 /// What a transaction means for the host's machines. A log entry is this, followed by its [`Transaction`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum EntryKind {
-    /// The transaction means what it says. Such an entry is also a [`LoggedTransaction`].
+    /// The transaction means what it says.
     Plain,
     /// The transaction sets a command as the data of a machine's node. The machine gets the command, and the node no data.
     Command,

@@ -32,8 +32,7 @@ pub(crate) struct Ports {
 pub(super) async fn bind_ports(clients: &Clients) -> Result<Ports, RunError> {
     Ok(Ports {
         plain: bind_port("the client port", clients.plain.as_ref()).await?,
-        secure: bind_port("the secure client port", clients.secure.as_ref())
-            .await?,
+        secure: bind_port("the secure client port", clients.secure.as_ref()).await?,
     })
 }
 

@@ -87,7 +87,8 @@ pub(crate) fn read_authorities(store: &Store) -> Result<Bytes, RunError> {
 pub(crate) fn unmarked_authorities(settings: &ServerSettings) -> BTreeSet<String> {
     let ports = settings.tls.clients.iter().chain(&settings.admin.tls);
     let verifying = ports.filter(|tls| tls.client_auth != ClientAuth::None).map(|tls| &tls.stores);
-    let stores = verifying.chain(settings.ensemble.security.stores()).filter_map(|stores| stores.trusted.as_ref());
+    let stores =
+        verifying.chain(settings.ensemble.security.stores()).filter_map(|stores| stores.trusted.as_ref());
     let warning = |store: &Store| {
         format!(
             "{} has certificates that are not marked as trusted. quorate accepts the peers and clients that they have signed, whereas \

@@ -9,8 +9,8 @@ use crate::codec;
 use crate::peer::{Answer, PeerEvent, Role, Timing};
 use crate::storage::Storage;
 use crate::types::{
-    Acl, CreateMode, Epoch, LeadershipId, Lifetime, LogEntry, LogOp, LoggedTransaction, Read, ReadResult,
-    ServerId, SessionId, Transaction, Txn, WallTime, WriteBatch, WriteResult, ZnodePath, Zxid,
+    Acl, CreateMode, EntryKind, Epoch, LeadershipId, Lifetime, LogEntry, LogOp, Read, ReadResult, ServerId,
+    SessionId, Transaction, Txn, WallTime, WriteBatch, WriteResult, ZnodePath, Zxid,
 };
 
 fn zxid(epoch: u32, counter: u32) -> Zxid {
@@ -34,7 +34,7 @@ fn entry(counter: u32) -> LogEntry {
     LogEntry {
         zxid: zxid(1, counter),
         leadership: LeadershipId::new(1),
-        payload: codec::encode(&LoggedTransaction::V1(transaction)).unwrap(),
+        payload: codec::encode(&(EntryKind::Plain, transaction)).unwrap(),
     }
 }
 

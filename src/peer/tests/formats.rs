@@ -11,8 +11,8 @@ use crate::codec::{self, format_list::FormatList};
 use crate::election::ServerState;
 use crate::peer::ReplicatedState;
 use crate::types::{
-    Acl, EntryKind, Epoch, ErrorCode, Lifetime, LoggedTransaction, NumberedRequest, Password, RequestId,
-    SessionId, Transaction, Ttl, Txn, WallTime, ZnodePath, Zxid,
+    Acl, EntryKind, Epoch, ErrorCode, Lifetime, NumberedRequest, Password, RequestId, SessionId, Transaction,
+    Ttl, Txn, WallTime, ZnodePath, Zxid,
 };
 use crate::zab::Promise;
 
@@ -85,8 +85,8 @@ fn scn_48_decoded_transactions_have_the_same_effect() {
     let (mut changes, mut changes_again) = (Vec::new(), Vec::new());
     for (counter, transaction) in (1..).zip(history()) {
         let zxid = Zxid::new(Epoch::new(1), counter);
-        let logged = codec::encode(&LoggedTransaction::V1(&transaction)).unwrap();
-        let LoggedTransaction::V1(again) = codec::decode::<LoggedTransaction>(&logged).unwrap();
+        let logged = codec::encode(&(EntryKind::Plain, &transaction)).unwrap();
+        let (_, again) = codec::decode::<(EntryKind, Transaction)>(&logged).unwrap();
         assert_eq!(again, transaction);
         let answer = applied.apply(zxid, &transaction, &mut changes);
         assert_eq!(replayed.apply(zxid, &again, &mut changes_again).result, answer.result, "{transaction:?}");
@@ -102,7 +102,7 @@ fn scn_48_decoded_transactions_have_the_same_effect() {
 #[test]
 fn existing_formats_are_unchanged() {
     let mut list = FormatList::default();
-    list.add(&[LoggedTransaction::V1(history().remove(1))]);
+    list.add_record("(EntryKind,Transaction)", &(EntryKind::Plain, history().remove(1)));
     let kind = |txn: &Txn| codec::encode(txn).unwrap()[0];
     let mut txns: Vec<Txn> = history().into_iter().map(|transaction| transaction.txn).collect();
     txns.sort_by_key(kind);

@@ -5,8 +5,8 @@ use serde::Deserialize;
 
 use crate::codec::{self, CodecError};
 use crate::types::{
-    ErrorCode, LoggedTransaction, NumberedRequest, Origin, Refusal, RequestId, SessionId, Transaction, Txn,
-    WallTime, Zxid,
+    EntryKind, ErrorCode, NumberedRequest, Origin, Refusal, RequestId, SessionId, Transaction, Txn, WallTime,
+    Zxid,
 };
 
 /// The error codes, in the order of their encoding in format 1.
@@ -60,7 +60,7 @@ pub(super) fn translate(payload: &[u8]) -> Result<Bytes, CodecError> {
     let time = if needs_time { time } else { WallTime::default() };
     let origin = (needs_time && deletes).then_some(Origin::CONVERTED);
     let request = request.map(|request| only_answer(request.id));
-    codec::encode(&LoggedTransaction::V1(Transaction { session, time, origin, request, txn }))
+    codec::encode(&(EntryKind::Plain, Transaction { session, time, origin, request, txn }))
 }
 
 /// Returns the request id of a write whose answer replaces all earlier answers of its session.

@@ -6,9 +6,7 @@ use parking_lot::Mutex;
 use quorate::codec;
 use quorate::node::Delivery;
 use quorate::peer::{Answer, CloseReason, ReadLevel, Reply, Request, SessionRequest};
-use quorate::types::{
-    ErrorCode, LoggedTransaction, Password, RequestId, SessionId, Time, Transaction, Txn, Zxid,
-};
+use quorate::types::{EntryKind, ErrorCode, Password, RequestId, SessionId, Time, Transaction, Txn, Zxid};
 
 use crate::Failure;
 use crate::checks::Checker;
@@ -283,7 +281,7 @@ impl SessionCheckState {
 
 /// Returns the session that a transaction ends, or begins to end.
 fn ended_by(payload: &[u8]) -> Option<SessionId> {
-    let LoggedTransaction::V1(Transaction { session, txn, .. }) = codec::decode(payload).ok()?;
+    let (_, Transaction { session, txn, .. }) = codec::decode::<(EntryKind, _)>(payload).ok()?;
     matches!(txn, Txn::CloseSession { .. } | Txn::DeleteEphemerals { .. }).then_some(session)
 }
 

@@ -5,9 +5,9 @@ use quorate::codec;
 use quorate::node::Delivery;
 use quorate::peer::{ClientRequest, CloseReason, Connected, Role, SessionRequest};
 use quorate::types::{
-    Acl, AclEntry, CreateMode, DiskState, Epoch, ErrorCode, Identity, LeadershipId, Lifetime, LogEntry,
-    LogOp, LoggedTransaction, Origin, Password, Permissions, Read, ReadResult, Recovered, Stat, Transaction,
-    Txn, WallTime, WatchEventKind, WriteBatch, WriteResult,
+    Acl, AclEntry, CreateMode, DiskState, EntryKind, Epoch, ErrorCode, Identity, LeadershipId, Lifetime,
+    LogEntry, LogOp, Origin, Password, Permissions, Read, ReadResult, Recovered, Stat, Transaction, Txn,
+    WallTime, WatchEventKind, WriteBatch, WriteResult,
 };
 
 use super::writes::is_possible_answer;
@@ -78,7 +78,7 @@ impl Script {
             request: None,
             txn,
         };
-        let payload = codec::encode(&LoggedTransaction::V1(transaction)).unwrap();
+        let payload = codec::encode(&(EntryKind::Plain, transaction)).unwrap();
         self.persists(vec![LogOp::Append(vec![LogEntry {
             zxid: at(counter),
             leadership: LeadershipId::new(1),

@@ -13,7 +13,8 @@ use quorate::peer::{
 };
 use quorate::storage::removed_entries_file_name;
 use quorate::types::{
-    ErrorCode, LoggedTransaction, Now, Refusal, ServerId, SessionId, Txn, WatchEvent, WatchEventKind, Zxid,
+    EntryKind, ErrorCode, Now, Refusal, ServerId, SessionId, Transaction, Txn, WatchEvent, WatchEventKind,
+    Zxid,
 };
 use quorate::zab::{Body, Promise, SyncMode};
 
@@ -163,7 +164,7 @@ impl Monitor for Probe {
 
 /// Returns the session that a transaction closes, if it closes one.
 pub(crate) fn closed_by(payload: &[u8]) -> Option<SessionId> {
-    let LoggedTransaction::V1(transaction) = codec::decode::<LoggedTransaction>(payload).ok()?;
+    let (_, transaction) = codec::decode::<(EntryKind, Transaction)>(payload).ok()?;
     matches!(transaction.txn, Txn::CloseSession { .. }).then_some(transaction.session)
 }
 
