@@ -114,9 +114,8 @@ impl Sessions {
     }
 
     /// Returns the first session after `id`, or the very first session if `id` is `None`.
-    #[doc(hidden)]
     #[must_use]
-    pub fn next_after(&self, id: Option<SessionId>) -> Option<(SessionId, &Session)> {
+    pub(crate) fn next_after(&self, id: Option<SessionId>) -> Option<(SessionId, &Session)> {
         let from = id.map_or(Bound::Unbounded, Bound::Excluded);
         self.sessions.range((from, Bound::Unbounded)).next().map(|(id, session)| (*id, session))
     }
@@ -128,9 +127,8 @@ impl Sessions {
     }
 
     /// Returns the number of sessions that are not closing.
-    #[doc(hidden)]
     #[must_use]
-    pub fn live_count(&self) -> usize {
+    pub(crate) fn live_count(&self) -> usize {
         self.sessions.len() - self.closing
     }
 
@@ -154,9 +152,8 @@ impl Sessions {
 
     /// Returns `false` if a snapshot found sessions that do not match the digest, which means that memory was
     /// corrupted. [`Tree::is_intact`](crate::tree::Tree::is_intact) is the same check for nodes.
-    #[doc(hidden)]
     #[must_use]
-    pub fn is_intact(&self) -> bool {
+    pub(crate) fn is_intact(&self) -> bool {
         !self.is_corrupt
     }
 

@@ -70,9 +70,8 @@ impl Hub {
     }
 
     /// Returns how many frames were dropped so far, because a queue was full, a link was cut or there was no receiver.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn dropped(&self) -> u64 {
+    #[cfg(test)]
+    pub(crate) fn dropped(&self) -> u64 {
         self.shared.dropped.load(Ordering::Relaxed)
     }
 

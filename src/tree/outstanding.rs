@@ -138,9 +138,8 @@ impl OutstandingChanges {
     }
 
     /// Returns how many writes were accepted although they exceeded a soft quota, or a hard one that is not enforced.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn soft_quota_exceeded(&self) -> u64 {
+    #[cfg(test)]
+    pub(crate) fn soft_quota_exceeded(&self) -> u64 {
         self.soft_quota_exceeded
     }
 

@@ -37,8 +37,7 @@ impl Tree {
     /// # Errors
     ///
     /// Returns the same errors as [`read`](Self::read).
-    #[doc(hidden)]
-    pub fn read_counting(
+    pub(crate) fn read_counting(
         &self,
         caller: &Caller,
         read: &Read,

@@ -25,9 +25,8 @@ impl Tree {
     /// clock last jumped forward. A node is skipped if its TTL (for a container, the grace period) is longer than
     /// `stable_for`, because the jump alone may have made it due. Checks at most `limit` nodes, starting with those
     /// that became due last.
-    #[doc(hidden)]
     #[must_use]
-    pub fn nodes_to_reap_since(
+    pub(crate) fn nodes_to_reap_since(
         &self,
         trusted: WallTime,
         now: WallTime,

@@ -71,9 +71,8 @@ impl Tree {
 
     /// Returns how often a node was accessed since the tree was created. Every 256 bytes of a path count as another
     /// access. This measures work independently of the machine.
-    #[doc(hidden)]
     #[must_use]
-    pub fn visits(&self) -> u64 {
+    pub(crate) fn visits(&self) -> u64 {
         self.slab.visits()
     }
 
@@ -84,9 +83,8 @@ impl Tree {
     }
 
     /// Returns the number of ephemeral nodes.
-    #[doc(hidden)]
     #[must_use]
-    pub fn ephemeral_count(&self) -> usize {
+    pub(crate) fn ephemeral_count(&self) -> usize {
         self.ephemeral_count
     }
 
@@ -97,17 +95,15 @@ impl Tree {
     }
 
     /// Returns whether a session has at most `count` ephemerals.
-    #[doc(hidden)]
     #[must_use]
-    pub fn has_at_most_ephemerals(&self, session: SessionId, count: usize) -> bool {
+    pub(crate) fn has_at_most_ephemerals(&self, session: SessionId, count: usize) -> bool {
         self.ephemerals.get(&session).is_none_or(|nodes| nodes.len() <= count)
     }
 
     /// Returns a page of at most `limit` of a session's ephemerals, in no particular order, and the cursor for the next
     /// page if there are more. `after` is the cursor of the previous page. A page also ends after about 64 KiB of paths.
-    #[doc(hidden)]
     #[must_use]
-    pub fn ephemerals_page(
+    pub(crate) fn ephemerals_page(
         &self,
         session: SessionId,
         after: Option<u32>,
@@ -146,9 +142,8 @@ impl Tree {
 
     /// Returns `false` if a snapshot found nodes that do not match the digest, which means that memory was corrupted. The
     /// digest is updated with each transaction, and each complete snapshot computes it again from the nodes.
-    #[doc(hidden)]
     #[must_use]
-    pub fn is_intact(&self) -> bool {
+    pub(crate) fn is_intact(&self) -> bool {
         self.intact
     }
 

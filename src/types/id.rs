@@ -180,9 +180,8 @@ impl Password {
 
     /// Creates a password for a session of this ensemble from random bytes. The last four bytes are replaced by a part of the
     /// ensemble's id, so that a server can recognise a client from another ensemble.
-    #[doc(hidden)]
     #[must_use]
-    pub fn for_ensemble(ensemble: EnsembleId, mut random: [u8; 16]) -> Self {
+    pub(crate) fn for_ensemble(ensemble: EnsembleId, mut random: [u8; 16]) -> Self {
         if let Some(last) = random.last_chunk_mut() {
             *last = Self::mark(ensemble);
         }
@@ -190,9 +189,8 @@ impl Password {
     }
 
     /// Returns whether this may be the password of a session that was opened in this ensemble.
-    #[doc(hidden)]
     #[must_use]
-    pub fn is_from(&self, ensemble: EnsembleId) -> bool {
+    pub(crate) fn is_from(&self, ensemble: EnsembleId) -> bool {
         self.0.last_chunk() == Some(&Self::mark(ensemble))
     }
 

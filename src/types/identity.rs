@@ -47,16 +47,14 @@ impl Identity {
     }
 
     /// Returns whether this is `world:anyone`.
-    #[doc(hidden)]
     #[must_use]
-    pub fn is_anyone(&self) -> bool {
+    pub(crate) fn is_anyone(&self) -> bool {
         &*self.scheme == "world" && &*self.id == "anyone"
     }
 
     /// Returns whether an ACL entry for `self` applies to a caller with the identity `caller`.
-    #[doc(hidden)]
     #[must_use]
-    pub fn covers(&self, caller: &Self) -> bool {
+    pub(crate) fn covers(&self, caller: &Self) -> bool {
         match &*self.scheme {
             "world" => self.is_anyone(),
             "ip" => &*caller.scheme == "ip" && network_contains(&self.id, &caller.id),

@@ -33,9 +33,8 @@ pub struct EntryId {
 impl EntryId {
     /// Returns whether this entry may come directly after `previous`: its zxid [follows](Zxid::follows), and both
     /// entries have the same leadership if they are in the same epoch.
-    #[doc(hidden)]
     #[must_use]
-    pub fn follows(self, previous: Self) -> bool {
+    pub(crate) fn follows(self, previous: Self) -> bool {
         let is_same_epoch = self.zxid.epoch() == previous.zxid.epoch();
         self.zxid.follows(previous.zxid) && (!is_same_epoch || self.leadership == previous.leadership)
     }
@@ -78,8 +77,7 @@ impl Lineage {
     }
 
     /// Removes all entries after `zxid`, which must be in the history.
-    #[doc(hidden)]
-    pub fn truncate(&mut self, zxid: Zxid) {
+    pub(crate) fn truncate(&mut self, zxid: Zxid) {
         while let Some(end) = self.ends.back_mut().filter(|end| end.zxid > zxid) {
             if end.zxid.epoch() == zxid.epoch() {
                 end.zxid = zxid;
@@ -110,9 +108,8 @@ impl Lineage {
 
     /// Returns whether the history contains `entry`. The entry must not be older than the epochs that this lineage
     /// keeps.
-    #[doc(hidden)]
     #[must_use]
-    pub fn contains(&self, entry: EntryId) -> bool {
+    pub(crate) fn contains(&self, entry: EntryId) -> bool {
         let of_epoch = self.ends.iter().rev().find(|end| end.zxid.epoch() <= entry.zxid.epoch());
         of_epoch.is_some_and(|end| end.leadership == entry.leadership && entry.zxid <= end.zxid)
     }
@@ -128,9 +125,8 @@ impl Lineage {
     }
 
     /// Returns a copy with only the last `epochs` epochs.
-    #[doc(hidden)]
     #[must_use]
-    pub fn recent(&self, epochs: usize) -> Self {
+    pub(crate) fn recent(&self, epochs: usize) -> Self {
         let skipped = self.ends.len().saturating_sub(epochs);
         Self {
             ends: self.ends.iter().skip(skipped).copied().collect(),
@@ -139,9 +135,8 @@ impl Lineage {
     }
 
     /// Returns the zxid of the last entry that both histories share, or `None` if the lineages do not reach back far enough to find it.
-    #[doc(hidden)]
     #[must_use]
-    pub fn common_with(&self, other: &Self) -> Option<Zxid> {
+    pub(crate) fn common_with(&self, other: &Self) -> Option<Zxid> {
         let mut own = self.ends.iter().rev().peekable();
         for end in other.ends.iter().rev() {
             while own.next_if(|own| own.zxid.epoch() > end.zxid.epoch()).is_some() {}

@@ -25,9 +25,9 @@ impl VersionRange {
     }
 
     /// Returns the highest version that both sides support.
-    #[doc(hidden)]
     #[must_use]
-    pub fn common_with(self, other: Self) -> Option<u16> {
+    #[allow(dead_code, reason = "the links are an optional feature")]
+    pub(crate) fn common_with(self, other: Self) -> Option<u16> {
         Some(self.highest.min(other.highest))
             .filter(|version| self.contains(*version) && other.contains(*version))
     }

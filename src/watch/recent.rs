@@ -188,9 +188,8 @@ impl RecentChanges {
     }
 
     /// Returns the number of stored changes after `since`. A [`replay`](Self::replay) has to scan all of them.
-    #[doc(hidden)]
     #[must_use]
-    pub fn count_after(&self, since: Zxid) -> usize {
+    pub(crate) fn count_after(&self, since: Zxid) -> usize {
         self.changes.len() - self.changes.partition_point(|change| change.zxid <= since)
     }
 

@@ -262,36 +262,32 @@ impl Watches {
     }
 
     /// Returns the length of all watched paths in bytes. A path counts once for each client that watches it.
-    #[doc(hidden)]
     #[must_use]
-    pub fn path_len(&self) -> usize {
+    pub(crate) fn path_len(&self) -> usize {
         self.size.len
     }
 
     /// Returns the length in bytes of all paths that a client watches.
-    #[doc(hidden)]
     #[must_use]
-    pub fn path_len_of(&self, client: ClientId) -> usize {
+    pub(crate) fn path_len_of(&self, client: ClientId) -> usize {
         self.clients.get(&client).map_or(0, |client| client.size.len)
     }
 
     /// Returns each client that has watches, with its watched paths. Clients and paths are sorted.
-    #[doc(hidden)]
-    pub fn by_client(&self) -> impl Iterator<Item = (ClientId, impl Iterator<Item = &ZnodePath>)> {
+    #[cfg(test)]
+    pub(crate) fn by_client(&self) -> impl Iterator<Item = (ClientId, impl Iterator<Item = &ZnodePath>)> {
         self.clients.iter().map(|(client, state)| (*client, state.paths.keys()))
     }
 
     /// Returns the first client after `client` that has watches. If `client` is `None`, searches from the beginning.
-    #[doc(hidden)]
     #[must_use]
-    pub fn next_client_after(&self, client: Option<ClientId>) -> Option<ClientId> {
+    pub(crate) fn next_client_after(&self, client: Option<ClientId>) -> Option<ClientId> {
         let from = client.map_or(Bound::Unbounded, Bound::Excluded);
         self.clients.range((from, Bound::Unbounded)).next().map(|(client, _)| *client)
     }
 
     /// Returns the paths that a client watches, in order, beginning after `after`.
-    #[doc(hidden)]
-    pub fn paths_after(
+    pub(crate) fn paths_after(
         &self,
         client: ClientId,
         after: Option<&ZnodePath>,
@@ -305,8 +301,8 @@ impl Watches {
     }
 
     /// Returns each watched path with its watchers. Both are sorted. The whole result is built up front.
-    #[doc(hidden)]
-    pub fn by_path(&self) -> impl Iterator<Item = (&ZnodePath, BTreeSet<ClientId>)> {
+    #[cfg(test)]
+    pub(crate) fn by_path(&self) -> impl Iterator<Item = (&ZnodePath, BTreeSet<ClientId>)> {
         let mut paths: BTreeMap<&ZnodePath, BTreeSet<ClientId>> = BTreeMap::new();
         for (client, watched) in self.by_client() {
             for path in watched {

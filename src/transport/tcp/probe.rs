@@ -9,19 +9,8 @@ use crate::transport::links::hello::Hello;
 use crate::types::{Lane, ServerId};
 
 impl TcpConfig {
-    /// Checks this server's certificate and key as [`bind`](super::TcpTransport::bind) would, but opens no port. Call it within a tokio
-    /// runtime.
-    ///
-    /// # Errors
-    ///
-    /// Returns an error if the configuration is invalid, or the other servers would not accept the names in the certificate.
-    #[doc(hidden)]
-    pub fn check_certificates(&self) -> Result<(), super::TransportError> {
-        prepare(self).map(drop)
-    }
-
-    /// Like [`check_certificates`](Self::check_certificates), and then runs a handshake of this server with itself in memory.
-    /// The inner error is why that fails.
+    /// Checks this server's certificate and key as [`bind`](super::TcpTransport::bind) would, but opens no port. Then runs a
+    /// handshake of this server with itself in memory. The inner error is why that fails.
     pub(crate) async fn try_handshake(&self) -> Result<Result<(), String>, super::TransportError> {
         Ok(match prepare(self)?.tls {
             Some(tls) => tls.try_with_itself().await,
