@@ -225,6 +225,16 @@ impl Protocol {
         (self.own_claim(), notification)
     }
 
+    /// Forgets the last vote of `peer`.
+    pub(crate) fn forget_vote(&mut self, now: Time, peer: ServerId) {
+        self.election.forget(now, peer);
+    }
+
+    /// Ends the role of a learner. ZAB then reports that it has stepped down.
+    pub(crate) fn leave_leader(&mut self, now: Time) {
+        self.zab.give_up(now, StepDownReason::LeaderNotLeading);
+    }
+
     pub(crate) fn handle_peer_gone(&mut self, now: Time, peer: ServerId) {
         self.election.handle_peer_gone(now, peer);
         self.zab.handle_peer_gone(now, peer);

@@ -5,6 +5,7 @@ use thiserror::Error;
 
 use super::InvalidServers;
 use crate::client::ClientError;
+use crate::types::UPGRADE_ADVICE;
 
 /// Why [`Client::connect`](crate::Client::connect) failed. No session was opened.
 #[derive(Clone, PartialEq, Eq, Error)]
@@ -122,7 +123,9 @@ pub enum ServeError {
 #[non_exhaustive]
 pub enum Refused {
     /// There is no version of the protocol that both sides support.
-    #[error("the client and the server have no protocol version in common; upgrade the older one")]
+    #[error(
+        "the client and the server have no protocol version in common; if one is older than the last release, {UPGRADE_ADVICE}"
+    )]
     Version,
     /// The server sent a refusal code that this client does not recognise.
     #[error("the server refuses this client for an unknown reason; upgrade the client")]

@@ -227,6 +227,11 @@ impl RemoteClients {
     ) -> Result<(), ServeError> {
         let deadline = Instant::now() + HANDSHAKE_TIMEOUT;
         let greeted = timeout_at(deadline, receive_greeting(&mut stream)).await;
+        if let Ok(Err(ServeError::Refused(reason))) = &greeted
+            && self.is_warning_due()
+        {
+            tracing::warn!("refused a remote client: {reason}");
+        }
         greeted.map_err(|_| ServeError::Silent)??;
         let (read, mut write) = tokio::io::split(stream);
         let mut frames = FrameReader::new(read, HANDSHAKE_TIMEOUT).with_max_len(MAX_OPEN_LEN);
@@ -258,15 +263,23 @@ impl RemoteClients {
     /// Counts a connection that is closed because of the limit in `setting`, and warns of that from time to time.
     fn record_rejection(&self, setting: &str) {
         let rejected = self.node.host_state().rejected_connections.fetch_add(1, Ordering::Relaxed) + 1;
-        let mut warned_at = self.warned_at.lock();
-        if warned_at.is_none_or(|at| at.elapsed() >= WARNING_INTERVAL) {
-            *warned_at = Some(Instant::now());
+        if self.is_warning_due() {
             tracing::warn!(
                 rejected,
                 "the server is refusing remote clients, because it has reached its connection limit; raise the limit with {setting}, \
                  or add servers"
             );
         }
+    }
+
+    /// Returns whether a refused client may be logged again, and starts the next interval if so.
+    fn is_warning_due(&self) -> bool {
+        let mut warned_at = self.warned_at.lock();
+        let is_due = warned_at.is_none_or(|at| at.elapsed() >= WARNING_INTERVAL);
+        if is_due {
+            *warned_at = Some(Instant::now());
+        }
+        is_due
     }
 
     /// Passes the client's requests to the node.

@@ -13,7 +13,8 @@ use crate::client::{Client, ClientError, ClientOptions, WatchItem};
 use crate::node::SystemClock;
 use crate::peer::{EnsembleError, MemberChange};
 use crate::remote::{
-    ClientCertificates, ClientTls, ClientTlsConfig, ConnectError, ConnectOptions, RemoteClients,
+    ClientCertificates, ClientTls, ClientTlsConfig, ConnectError, ConnectOptions, Refused, RemoteClients,
+    ServeError,
 };
 use crate::transport::captured_log::CapturedLog;
 use crate::types::{
@@ -314,6 +315,19 @@ fn client_that_speaks_another_protocol_is_disconnected() {
             assert!(answer.is_empty() || answer.last() == Some(&1), "{answer:?}");
         }
     });
+}
+
+#[tokio::test]
+async fn worker_with_the_first_protocol_is_refused_and_the_log_says_how_to_upgrade() {
+    let (log, ensemble) = (CapturedLog::start(), LocalEnsemble::start(1).unwrap());
+    let service = RemoteClients::new(&ensemble.nodes()[0]);
+    for _ in 0..2 {
+        let (mut worker, stream) = tokio::io::duplex(64);
+        worker.write_all(b"QRT-user\x00\x01\x00\x01").await.unwrap();
+        let ended = service.serve(stream, Vec::new(), |_| ()).await;
+        assert!(matches!(ended, Err(ServeError::Refused(Refused::Version))), "{ended:?}");
+    }
+    assert_eq!(log.warnings("upgrade through 0.1.9"), 1);
 }
 
 #[test]

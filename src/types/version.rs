@@ -2,6 +2,9 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+/// What to do about a server or a worker that is older than the last release.
+pub(crate) const UPGRADE_ADVICE: &str = "upgrade through 0.1.9";
+
 /// The versions of a protocol or of a format that a program supports. Both ends are included.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub struct VersionRange {

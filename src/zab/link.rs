@@ -21,8 +21,8 @@ use std::time::Duration;
 
 use crate::types::{ServerId, Time};
 
-use super::message::{Body, LinkId, ZabMessage};
-use super::purpose::{Purpose, UNNUMBERED};
+use super::message::{Body, LinkId, UNNUMBERED, ZabMessage};
+use super::purpose::Purpose;
 
 use self::copies::Copies;
 use self::incoming::Incoming;

@@ -12,6 +12,9 @@ use crate::types::{
 
 use super::history::entry_size;
 
+/// The sequence number of a message that needs no order, and is never retransmitted.
+pub(super) const UNNUMBERED: u64 = 0;
+
 /// The id of one link between a learner and its leader. Messages of any other link are dropped.
 ///
 /// The learner chooses the id. It consists of a random number drawn at startup, and a count of the links opened since then.
@@ -43,6 +46,11 @@ pub struct ZabMessage {
 }
 
 impl ZabMessage {
+    /// Returns the message that refuses the request to join on this link.
+    pub(crate) const fn refusal(link: LinkId, reason: JoinRefusal) -> Self {
+        Self { link, sequence: UNNUMBERED, body: Body::Refused(reason) }
+    }
+
     /// Returns the lane. Heartbeats, urgent requests and replies, and messages that close a link never wait for
     /// entries. `HandOver` is the exception: it must arrive after the entries.
     #[must_use]

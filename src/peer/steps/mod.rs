@@ -8,6 +8,7 @@
 //! | `serving`, `not_serving` | what a server does while it has a leader; which requests it has capacity for; why it accepts no clients |
 //! | `lag` | whether a learner is too far behind to serve, or cannot write |
 //! | `kept_clients` | how clients stay connected between two leaders |
+//! | `old_servers` | how servers that are too old are kept out |
 //!
 //! `comparison/steps` and `machines/answers` do the same for their own modules.
 
@@ -16,12 +17,14 @@ mod kept_clients;
 mod lag;
 mod leader_link;
 mod not_serving;
+mod old_servers;
 mod protocol;
 mod serving;
 
 pub(super) use kept_clients::{KeptClients, LeaderEpoch};
 pub(super) use lag::Lag;
 pub(super) use not_serving::Attempts;
+pub(super) use old_servers::OldServers;
 pub(super) use protocol::PendingNotices;
 
 pub(crate) use deliver::{DecodedEntries, level_of_entry};

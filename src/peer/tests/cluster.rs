@@ -8,6 +8,7 @@ use bytes::Bytes;
 use futures::executor::block_on;
 
 use super::record::Record;
+use crate::consensus::is_about_health;
 use crate::machine::MachineTask;
 use crate::peer::{
     Answer, ClientRequest, CloseReason, Connected, Ensemble, Halt, Input, Message, Output, Peer, PeerConfig,
@@ -492,6 +493,9 @@ impl Cluster {
                         ),
                     }
                 }
+                // Servers without this level send no reports of health.
+                Output::Send { message: Message::Zab(message), .. }
+                    if is_about_health(&message) && self.peers[&server].core.config.levels.highest < 6 => {}
                 Output::Send { to, message, .. } => {
                     let message = Box::new(message);
                     self.schedule_after(LATENCY, ScheduledEvent::Arrival { from: server, to, message });

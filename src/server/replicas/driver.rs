@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep_until, timeout};
 
 use super::autopilot::{Autopilot, Failure, Input, Output, Report, Target};
 use crate::transport::links::{CallError, Endpoint, FIRST_LOOKUP_TIMEOUT, Port};
-use crate::types::Time;
+use crate::types::{Time, UPGRADE_ADVICE};
 
 /// The autopilot, for the driver, the tasks that answer calls, and the host.
 pub(super) struct Shared {
@@ -125,8 +125,10 @@ async fn resolve(endpoint: Arc<Endpoint>, name: Target) -> Input {
 
 async fn call(endpoint: Arc<Endpoint>, target: Target, question: Box<Report>) -> Input {
     let answer = match endpoint.call(&target.address, &question.encode().unwrap_or_default()).await {
-        Ok(answer) => Report::decode(&answer)
-            .ok_or_else(|| Failure { cause: "its report is invalid".to_owned(), is_stranger: true }),
+        Ok(answer) => Report::decode(&answer).ok_or_else(|| Failure {
+            cause: format!("its report is invalid; if it is older than the last release, {UPGRADE_ADVICE}"),
+            is_stranger: true,
+        }),
         Err(CallError { error, is_stranger }) => Err(Failure { cause: error.to_string(), is_stranger }),
     };
     Input::Answered(target, answer)

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use thiserror::Error;
 
 use crate::codec::CodecError;
-use crate::types::ServerId;
+use crate::types::{ServerId, UPGRADE_ADVICE};
 
 /// Why the links between the servers could not be started, or why their certificates could not be replaced. A failed
 /// start leaves no port bound. A failed replacement changes nothing.
@@ -176,7 +176,9 @@ impl From<LinkError> for CallError {
 #[non_exhaustive]
 pub enum ConnectionRefusal {
     /// The two servers have no version of the protocol in common.
-    #[error("it uses an incompatible protocol version; upgrade the older side")]
+    #[error(
+        "it uses an incompatible protocol version; if one side is older than the last release, {UPGRADE_ADVICE}"
+    )]
     Version,
     /// The two servers belong to different ensembles.
     #[error("it belongs to a different ensemble; correct the cluster id or the address")]

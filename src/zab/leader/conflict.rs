@@ -3,9 +3,8 @@
 use crate::types::{Epoch, Lineage, ServerId, Zxid};
 
 use super::super::core::Core;
-use super::super::message::{Body, Join, JoinRefusal, LinkId, ZabMessage};
+use super::super::message::{Body, Join, JoinRefusal, LinkId, UNNUMBERED, ZabMessage};
 use super::super::output::{StepDownReason, ZabEvent};
-use super::super::purpose::UNNUMBERED;
 use super::sync_state::SyncPhase;
 use super::{Leader, LeaderStage};
 

@@ -8,7 +8,6 @@ use super::super::core::Core;
 use super::super::link::LinkEnd;
 use super::super::message::{AckEpoch, Body, Join, JoinRefusal, LinkId, ZabMessage};
 use super::super::output::StepDownReason;
-use super::super::purpose::UNNUMBERED;
 use super::disks::{Evidence, is_disk_known};
 use super::learner_link::LearnerLink;
 use super::sync_state::SyncPhase;
@@ -44,7 +43,7 @@ impl Leader {
         if let Some(refusal) = self.refuse(core, from, &join) {
             self.learners.remove(&from);
             core.misbehaved(from, format!("its request to join was refused: {refusal:?}"));
-            core.send(from, ZabMessage { link: id, sequence: UNNUMBERED, body: Body::Refused(refusal) });
+            core.send(from, ZabMessage::refusal(id, refusal));
             return Ok(());
         }
         if self.refuse_newer(core, from, id, &join) {

@@ -24,9 +24,8 @@ use crate::types::{Epoch, LeadershipId, ServerId, Time, VoterList, Zxid};
 
 use super::core::Core;
 use super::link::Broken;
-use super::message::{Body, JoinRefusal, LinkId, ZabMessage};
+use super::message::{Body, JoinRefusal, LinkId, UNNUMBERED, ZabMessage};
 use super::output::{LearnerProgress, ProposeError, StepDownReason, Ticket, ZabEvent, ZabOutput};
-use super::purpose::UNNUMBERED;
 
 use self::heartbeats::Rounds;
 use self::learner_link::LearnerLink;
