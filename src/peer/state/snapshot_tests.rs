@@ -90,8 +90,8 @@ fn invalid_snapshot_is_refused_with_a_reason() {
     assert_eq!(error(&[&whole[..], &[0xff; 4]].concat()), CodecError::TooLong(u32::MAX as usize).into());
     assert_eq!(error(b"\0\0\0\x08ZSTATE\0\x01"), RestoreError::Header);
     assert_eq!(error(b"\0\0\0\x07QSTATE\0"), RestoreError::Header);
-    let unsupported = UnsupportedLevel { level: 7, supported: VersionRange::new(1, 6) };
-    assert_eq!(error(b"\0\0\0\x08QSTATE\0\x07"), unsupported.into());
+    let unsupported = UnsupportedLevel { level: 8, supported: VersionRange::new(1, 7) };
+    assert_eq!(error(b"\0\0\0\x08QSTATE\0\x08"), unsupported.into());
     let repeated = SnapshotChunk { zxid: Zxid::ZERO, offset: 5, bytes: Bytes::new(), last: false };
     let gap = RestoreError::Gap { expected: 0, found: 5 };
     assert_eq!(StateRestore::new(&config()).feed(&repeated), Err(gap));
