@@ -1,13 +1,13 @@
 #!/usr/bin/env python3
 """Upgrades three servers to another release one after the other, and then goes back in the same way, while clients write.
 
-    tests/interop/upgrade.py --old OTHER/quorate --new target/debug/quorate --with-lock OTHER/with_lock
+    tests/interop/upgrade.py --old OTHER/quorate --new target/debug/quorate --with-lock OTHER/with_lock target/debug/examples/with_lock
 
 `scripts/upgrade.sh` builds the old program from git. For comparison, all servers are first restarted without an upgrade.
 
 * After each restart, every server must resume a live session and refuse a closed session.
 * After each restart, the remote clients of both releases (`quorate dump`) must read from the restarted server.
-* `with_lock`, a remote client of the old release, must keep its lock through all restarts.
+* `with_lock`, a remote worker of each release, must keep its lock through all restarts.
 * A restart may cause one election at most, and the longest pause must be below `--limit`.
 * At the end, every server must have all acknowledged writes and the ephemeral node of each writer.
 
@@ -94,10 +94,10 @@ def check_dump(program, port):
     assert '"/w0"' in dump.stdout, f"{program} could not read from the server at port {port}: {dump.stderr}"
 
 
-def hold_lock(with_lock, ports):
+def hold_lock(with_lock, path, ports):
     """Returns a process that holds a lock until its input is closed."""
     hosts = ",".join(f"127.0.0.1:{port}" for port in ports)
-    holder = subprocess.Popen([with_lock, hosts, "/lock", "sh", "-c", "echo held; cat"], stdin=subprocess.PIPE, stdout=subprocess.PIPE)
+    holder = subprocess.Popen([with_lock, hosts, path, "sh", "-c", "echo held; cat"], stdin=subprocess.PIPE, stdout=subprocess.PIPE)
     atexit.register(holder.kill)
     assert holder.stdout.readline() == b"held\n", "the lock was not acquired"
     return holder
@@ -107,7 +107,7 @@ def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--old", required=True)
     parser.add_argument("--new", default="target/release/quorate")
-    parser.add_argument("--with-lock", help="the example `with_lock` of the old release")
+    parser.add_argument("--with-lock", nargs="*", default=[], help="the example `with_lock` of each release")
     parser.add_argument("--limit", type=float, default=30.0, help="the longest pause of any client, in seconds")
     arguments = parser.parse_args()
     servers = Servers(arguments.old)
@@ -128,7 +128,7 @@ def main():
     await_serving()
     ports = [servers.clients[server] for server in "123"]
     writers = [Writer(f"w{number}", ports[number:] + ports[:number]) for number in range(3)]
-    holder = arguments.with_lock and hold_lock(arguments.with_lock, ports)
+    holders = [hold_lock(program, f"/lock-{number}", ports) for number, program in enumerate(arguments.with_lock)]
     up_and_down = [("upgrade", arguments.new), ("downgrade", arguments.old)]
     steps = [("restart", arguments.old, "last")] + [(*step, leader) for leader in ["last", "first"] for step in up_and_down]
     for step, program, leader in steps + [("upgrade", arguments.new, "last")]:
@@ -147,7 +147,7 @@ def main():
         longest = max(writer.longest for writer in writers)
         print(f"{step}, leader {leader}: longest pause {longest * 1000:.0f} ms, elections per restart {elections}", flush=True)
         assert max(elections) <= 1, "a restart caused more than one election"
-    if holder:
+    for holder in holders:
         assert holder.poll() is None, "the holder has lost its lock"
         holder.stdin.close()
         assert holder.wait(120) == 0, "the holder could not release its lock"

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Writes the fixtures of a release with that release's program. The tests of every later release open them.
 
-    tests/interop/write_fixtures.py "$(scripts/build-release.sh COMMIT)/quorate" tests/releases/COMMIT
+    tests/interop/write_fixtures.py target/debug/quorate tests/releases/COMMIT
 
 * `standalone/`: the snapshots (`data`) and the log (`log`) of a server that was killed.
 * `ensemble/`: three servers that were killed. `stale` led the first epoch, and has an entry that was never committed. `leader` led the

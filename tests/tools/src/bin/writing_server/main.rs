@@ -1,5 +1,5 @@
-//! A server with `members` that keeps writing, for `tests/interop/upgrade_members.py`: `fixed_list TRANSPORT DIR ID ID=ADDRESS…`.
-//! The transport is `built-in` or `custom`. Each write goes to the tree and to a machine.
+//! An embedded server that keeps writing, for `tests/interop/upgrade_embedded.py`: `writing_server KIND DIR ID ID=ADDRESS…`.
+//! The kind is `members`, `custom` for `members` on a custom transport, or `seeds`. Each write goes to the tree and to a machine.
 //!
 //! It prints `acknowledged NAME` for each write. It answers each line of its input with `answer TEXT`, and stops at the end of the
 //! input. `scripts/build-release.sh` builds this program with the last release too, so it uses only what both have.
@@ -29,7 +29,7 @@ use serde::{Deserialize, Serialize};
 
 use transport::CustomTransport;
 
-const USAGE: &str = "usage: fixed_list built-in|custom DIR ID ID=ADDRESS…";
+const USAGE: &str = "usage: writing_server members|custom|seeds DIR ID ID=ADDRESS…";
 const WRITES: &str = "/writes";
 const NAMES: &str = "names";
 
@@ -54,7 +54,7 @@ impl Machine for Names {
 #[tokio::main]
 async fn main() -> Result<(), BoxError> {
     let arguments: Vec<_> = env::args().skip(1).collect();
-    let [transport, dir, id, list @ ..] = &arguments[..] else {
+    let [kind, dir, id, list @ ..] = &arguments[..] else {
         return Err(USAGE.into());
     };
     let parse = |entry: &String| {
@@ -64,10 +64,15 @@ async fn main() -> Result<(), BoxError> {
     let members: Vec<_> =
         list.iter().map(parse).collect::<Option<_>>().ok_or("a member is not ID=ADDRESS")?;
     let id = id.parse()?;
-    let builder = Server::builder(dir).members(id, members.clone()).machine::<Names>(NAMES);
-    let builder = match transport.as_str() {
-        "built-in" => builder,
+    let builder = Server::builder(dir).machine::<Names>(NAMES);
+    let builder = match kind.as_str() {
+        "members" => builder.members(id, members),
+        "seeds" => {
+            let (_, own) = members.iter().find(|(other, _)| *other == id).ok_or("the id is not listed")?;
+            builder.address(own).seeds(members.iter().map(|(_, address)| address))
+        }
         "custom" => {
+            let builder = builder.members(id, members.clone());
             let peers = members.into_iter().map(|(id, address)| (ServerId::new(id), address)).collect();
             builder.transport(Arc::new(CustomTransport::listen(ServerId::new(id), &peers).await?))
         }

@@ -1,9 +1,9 @@
 #!/usr/bin/env python3
-"""Upgrades embedded servers with `members`, goes back, and changes the members, while each server writes.
+"""Upgrades embedded servers that have a machine, and goes back, while each server writes. With `members`, also changes the members.
 
-    tests/interop/upgrade_members.py --old OTHER/fixed_list --new target/debug/fixed_list [--transport custom]
+    tests/interop/upgrade_embedded.py --old OTHER/writing_server --new target/debug/writing_server --kind members|custom|seeds
 
-Both programs are `tests/tools/src/bin/fixed_list`; `scripts/upgrade.sh` builds the old one from git. After each step the leader is
+Both programs are `tests/tools/src/bin/writing_server`; `scripts/upgrade.sh` builds the old one from git. After each step the leader is
 killed. The others must continue without it, and then every server must have all acknowledged writes.
 """
 
@@ -56,14 +56,14 @@ class Process:
 
 
 class Servers:
-    def __init__(self, home, transport):
-        self.transport = transport
+    def __init__(self, home, kind):
+        self.kind = kind
         self.home, self.running, self.started = home, {}, []
         self.addresses = {number: f"{HOST}:{port}" for number, port in enumerate(free_ports(5), 1)}
 
     def start(self, number, program, listed):
         members = [f"{other}={self.addresses[other]}" for other in listed]
-        self.run(number, [program, self.transport, str(self.home / str(number)), str(number), *members])
+        self.run(number, [program, self.kind, str(self.home / str(number)), str(number), *members])
 
     def run(self, number, command):
         self.running[number] = Process(command)
@@ -113,6 +113,11 @@ def run(servers, old, new):
         for number in three:
             servers.restart(number, program, three)
             servers.check(f"{name}, server {number}")
+    if servers.kind != "seeds":
+        change_members(servers, old, new)
+
+
+def change_members(servers, old, new):
     for number in [4, 5]:
         servers.start(number, new, range(1, number + 1))
         servers.change(f"add server.{number}={servers.addresses[number]}:3888")
@@ -132,9 +137,9 @@ def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--old", required=True)
     parser.add_argument("--new", required=True)
-    parser.add_argument("--transport", choices=["built-in", "custom"], default="built-in")
+    parser.add_argument("--kind", choices=["members", "custom", "seeds"], required=True)
     arguments = parser.parse_args()
-    servers = Servers(Path(tempfile.mkdtemp(prefix="quorate-")), arguments.transport)
+    servers = Servers(Path(tempfile.mkdtemp(prefix="quorate-")), arguments.kind)
     try:
         run(servers, arguments.old, arguments.new)
     finally:

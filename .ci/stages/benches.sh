@@ -1,0 +1,47 @@
+# Stages that keep the measuring tools working.
+
+# the benchmarks outside the workspace compile; short runs show that benchmarks work, but their figures mean nothing
+stage_benches() {
+    # These drive a peer by hand. A change of the peer can break them.
+    step cargo test --features http --locked --bench pause --bench scale --bench steps
+    step cargo test --features http --locked --bench starts -- 200
+    long_tests --bench simulation
+    need_tool fleet
+    step target/debug/fleet 10
+    [ "$(uname)" = Linux ] || { skip 'the benchmarks with real servers (need Linux)'; return; }
+    step cargo test --features http --locked --bench embedded --bench remote_clients --bench shards
+    need_rust_components
+    need_programs
+    local package
+    for package in benches/*/Cargo.toml; do
+        step cargo clippy --manifest-path "$package" --target-dir target/benches --locked -- -D warnings
+    done
+    local bench=(--manifest-path benches/ensemble/Cargo.toml --target-dir target/benches --locked)
+    step cargo run "${bench[@]}" -- --program target/debug/quorate --systems quorate --rounds 1 --seconds 0.2 --warm-up 0 \
+        --keys 2000 --clients 3 --rate 500 --plot target/benches/smoke.svg \
+        --workloads one-write,set,set-1k,get,mix,p99,slow,far,create,ycsb-a,ycsb-b,ycsb-c,restart
+    step cargo run "${bench[@]}" -- large --program target/debug/quorate --nodes 2000 --observers 1 --watchers 600
+    need_debian_program pg_ctlcluster postgresql
+    local systems=postgresql,quorate
+    has pg_ctlcluster || { skip "the queue's comparison with PostgreSQL (needs its server)"; systems=quorate; }
+    step cargo run --manifest-path benches/queue/Cargo.toml --target-dir target/benches --locked -- --systems $systems \
+        --beside again=target/benches/debug/queue-bench --handlers 3 --depth 100 --rounds 1
+    need_debian_program nft nftables
+    may_skip 'the benchmark of outages (needs namespaces and nftables)' python3 benches/outages/run.py --program target/debug/quorate \
+        --systems quorate --rounds 1
+}
+
+# short runs of the tools that measure overload, backups and failover; they show that the tools work, but their figures mean nothing
+stage_load_tools() {
+    need_tool three_processes
+    step target/debug/three_processes --kills 2
+    need_debian_program openssl openssl
+    [ "$(uname)" = Linux ] && has python3 openssl || { skip 'overload and backups (need Linux, python3 and openssl)'; return; }
+    need_programs
+    step python3 tests/interop/backup.py --program target/debug/quorate --nodes 2000 --rate 300 --rounds 2 --pause 0.2 --replace
+    local kind
+    for kind in tls silent greedy flood restart nodes; do
+        step python3 tests/interop/attack.py $kind --program target/debug/quorate --smoke
+    done
+    may_skip 'a hung disk (needs ptrace)' python3 tests/interop/attack.py hung --program target/debug/quorate --smoke
+}

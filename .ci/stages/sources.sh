@@ -1,0 +1,72 @@
+# Stages that read the sources, and run none of them.
+
+# rustfmt, also on the packages outside the workspace
+stage_format() {
+    need_rust_components
+    step cargo fmt --all -- --check
+    for package in examples/in_turmoil examples/quic_redb tests/interop/rust-clients tests/processes fuzz benches/ensemble benches/peers benches/queue benches/service; do
+        step cargo fmt --manifest-path "$package/Cargo.toml" -- --check
+    done
+}
+
+# the patch of each mutant still applies
+stage_mutants_apply() {
+    step scripts/mutants.sh --apply
+}
+
+# ruff and mypy, on the Python files that ruff.toml does not exclude
+stage_python() {
+    has_python || { skip 'ruff and mypy (need python3 with pip and venv)'; return; }
+    need_python
+    step "$python" -m ruff check --no-cache
+    local file strict
+    while read -r file; do
+        # Tests need no annotations, but their harness does.
+        case $file in
+        tests/system/harness/* | tests/system/conftest.py) strict=--disallow-untyped-defs ;;
+        tests/* | */tests/*) strict= ;;
+        *) strict=--disallow-untyped-defs ;;
+        esac
+        step "$python" -m mypy --cache-dir target/mypy --follow-imports silent --ignore-missing-imports $strict "$file"
+    done < <("$python" -m ruff check --show-files | while read -r file; do [[ $file != *.py ]] || echo "${file#"$(pwd -P)"/}"; done)
+}
+
+# licences, bans and sources (deny.toml); no async runtime in the default features
+stage_dependencies() {
+    need_prebuilt_cargo_program cargo-deny 0.19.0
+    # `cargo deny check advisories` is left out: it downloads its database.
+    step cargo deny --workspace --all-features --locked check --hide-inclusion-graph bans licenses sources
+    local features tree
+    for features in "" --no-default-features; do
+        tree=$(cargo tree -p quorate -e normal --locked $features)
+        if grep -E '\b(tokio|async-std|smol|async-executor|mio) v' <<<"$tree"; then
+            echo "an async runtime is in the dependency tree (cargo tree $features)" >&2
+            exit 1
+        fi
+    done
+    tree=$(cargo tree -p quorate -e normal --locked --features http-no-provider)
+    if grep -E '\b(ring|aws-lc-rs) v' <<<"$tree"; then
+        echo "the feature http-no-provider turns on a crypto provider" >&2
+        exit 1
+    fi
+}
+
+# clippy, with warnings denied
+stage_clippy() {
+    need_rust_components
+    step cargo clippy --workspace --all-targets --test long_searches --test all_bugs --all-features --locked -- -D warnings
+}
+
+# clippy with fewer features: finds code that is compiled without the feature that uses it
+stage_features() {
+    need_rust_components
+    step cargo clippy -p quorate --lib --locked -- -D warnings
+    step cargo clippy -p quorate --lib --features http-no-provider --locked -- -D warnings
+    step cargo clippy -p quorate --tests --features tokio --locked -- -D warnings
+    step cargo clippy -p quorate-zookeeper --lib --locked -- -D warnings
+}
+
+# rustdoc, with warnings denied
+stage_docs() {
+    step env RUSTDOCFLAGS="-D warnings" cargo doc --workspace --all-features --no-deps --locked
+}

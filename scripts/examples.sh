@@ -1,0 +1,10 @@
+#!/usr/bin/env bash
+# Runs the examples that end by themselves, once `cargo long-tests --no-run` has built them. Each fails if its claims are wrong.
+set -euo pipefail
+cd "$(dirname "$0")/.."
+
+for example in replicas one_service job_queue key_value patterns embedded_quorum on_smol without_tokio custom_transport custom_storage \
+    bare_counter bare_server pure_parts three_peers election_and_zab deterministic_expiry test_your_service; do
+    printf '\n== %s ==\n' "$example"
+    "target/debug/examples/$example"
+done
