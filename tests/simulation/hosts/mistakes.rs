@@ -144,8 +144,8 @@ fn nodes_that_decide_the_members_cannot_be_overwritten() {
 }
 
 #[test]
-fn replica_that_reaches_no_data_founds_a_second_ensemble_unless_that_is_forbidden() {
-    let run = |may_found| {
+fn replica_whose_seeds_omit_the_data_founds_a_second_ensemble_unless_that_is_forbidden() {
+    let run = |may_found, is_listed| {
         let world = World::with(1, WorldConfig::without_servers());
         let ran = world.run(async {
             let start = |name, may_found| {
@@ -153,15 +153,19 @@ fn replica_that_reaches_no_data_founds_a_second_ensemble_unless_that_is_forbidde
             };
             let first = [start("app-0.app", true)];
             settled(&world, &first).await;
-            first[0].host.isolate();
+            if is_listed {
+                first[0].host.isolate()
+            } else {
+                first[0].host.crash()
+            }
             let _second = start("app-1.app", may_found);
             world.sleep(seconds(5)).await;
         });
         world.end();
         ran
     };
-    assert!(matches!(run(true), Err(Failure::Violated { invariant: "OneEnsemble", .. })));
-    assert_eq!(run(false), Ok(()));
+    assert!(matches!(run(true, false), Err(Failure::Violated { invariant: "OneEnsemble", .. })));
+    assert_eq!([run(false, false), run(true, true)], [Ok(()), Ok(())]);
 }
 
 /// Returns whether a single replica founds an ensemble, although its seeds also lead to `old.app`.
@@ -188,10 +192,10 @@ fn server_with_a_fixed_list_blocks_a_founding_with_the_same_secret_or_without_an
 }
 
 #[test]
-fn proxy_without_a_backend_blocks_no_founding() {
+fn proxy_without_a_backend_blocks_a_founding_like_any_silent_seed() {
     check(0..2, async |world: World| {
         world.host("old.app", async |_| net::listen(7100)?.try_for_each(async |_closed| Ok(())).await);
         world.sleep(seconds(1)).await;
-        assert!(founds_beside_old_app(&world).await);
+        assert!(!founds_beside_old_app(&world).await);
     });
 }

@@ -33,7 +33,7 @@ fn neighbour_at_a_remembered_address_founds_its_own_ensemble_and_disturbs_no_new
         let _others = [at("b1.b", "b1.b:7100", seeds), at("b2.b", "b2.b:7100", seeds)];
         assert!(first.client().await.exists("/a").await.unwrap().is_none());
 
-        let newcomer = at("a2.a", "a2.a:7100", &["a:7100"]);
+        let newcomer = at("a2.a", "a2.a:7100", &["a:7100", "a1.a:7100"]);
         assert_eq!(newcomer.client().await.get("/a").await.unwrap().bytes(), "x");
         assert!(newcomer.node().await.problems().await.unwrap().is_empty());
     });

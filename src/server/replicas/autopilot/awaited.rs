@@ -13,13 +13,15 @@ const MAX_NAMED: usize = 8;
 pub(super) enum Awaited {
     /// The end of the first round.
     Seeds,
+    /// An answer from every address of these seeds.
+    SilentSeeds(Addresses),
     /// An ensemble, because the settings forbid a founding.
     Ensemble,
     /// The same, although the settings also name a backup for a founding.
     EnsembleDespiteBackup,
     /// The ensemble whose members were at these addresses.
     SeenEnsemble(Addresses),
-    /// The end of the processes at these seeds, which have another credential or name, or a fixed list.
+    /// The end of the processes at these seeds, which have another credential, name or seeds, or a fixed list.
     Strangers(Addresses),
     /// A seed that leads to its own ensemble, which runs at these addresses with another name.
     SeedToOtherName(Addresses),
@@ -78,6 +80,12 @@ impl fmt::Display for Waiting {
         f.write_str("this replica waits for ")?;
         match &self.awaited {
             Awaited::Seeds => f.write_str("its `seeds` to resolve and respond"),
+            Awaited::SilentSeeds(seeds) => write!(
+                f,
+                "the seeds {seeds} to resolve, and to respond at each of their addresses. It will not bootstrap an ensemble until \
+                 then, because a replica that does not respond may have the data. Start those replicas or, only if they have no \
+                 data, remove them from the `seeds`"
+            ),
             Awaited::Ensemble => f.write_str(
                 "an existing ensemble to join, because `may_found(false)` disables bootstrapping. Start the replicas that have data, \
                  and check the `seeds`. Only if the ensemble is permanently lost, restart all replicas without that setting",
@@ -96,9 +104,10 @@ impl fmt::Display for Waiting {
             Awaited::Strangers(at) => write!(
                 f,
                 "an ensemble to join, and will not bootstrap one, because its `seeds` resolve to servers at {at} with a different \
-                 `secret`, certificate or `name`, or with static membership (`members`). Give all replicas the same settings, or \
-                 correct the `seeds`. To migrate from static membership to seed discovery, save a backup, stop those servers, and \
-                 start the replicas with `found_from`. If those servers are permanently gone, restart this replica"
+                 `secret`, certificate or `name`, with no seed in common, or with static membership (`members`). Give all replicas \
+                 the same settings, or correct the `seeds`. To replace all seeds, keep an old one for one rollout, or set `name` \
+                 first. To migrate from static membership to seed discovery, save a backup, stop those servers, and start the \
+                 replicas with `found_from`. If those servers are permanently gone, restart this replica"
             ),
             Awaited::SeedToOtherName(at) => write!(
                 f,

@@ -3,7 +3,7 @@
 //! 1. A replica that reaches a member founds nothing. It becomes a member at once if it has promised itself to that member's
 //!    founding, and otherwise waits for the leader.
 //! 2. Once enough new replicas are present, the one with the lowest address proposes a founding. Each founder durably promises
-//!    itself to at most one.
+//!    itself to at most one, and only after a round in which all of its seeds have answered.
 //! 3. A founder is a member once a round shows the promises of all founders, and no promise to a rival. The other founders then
 //!    become members by rule 1.
 //! 4. Of two rivals, the one with the larger cluster id withdraws.

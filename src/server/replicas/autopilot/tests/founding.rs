@@ -152,10 +152,24 @@ fn seed_with_another_credential_or_name_blocks_a_founding_as_long_as_it_is_a_see
         net.kill(0);
         net.run(2 * SECOND);
         assert!(net.members().is_empty());
-        net.listed = 0;
+        // The seed now resolves to the new replica, and to an address that needs no answer.
+        "127.0.0.1:1".clone_into(&mut net.replicas[0].settings.address);
         net.run(2 * SECOND);
         assert_eq!(net.members().len(), 1);
     }
+}
+
+#[test]
+fn new_replicas_name_a_silent_seed_and_bootstrap_only_once_it_answers() {
+    let mut net = net(1, 4, 3, Duration::ZERO);
+    net.run_until(SECOND, |net| net.replicas[0].report().is_some());
+    net.kill(0);
+    net.run(20 * SECOND);
+    assert_eq!((promises(&net), net.members().len()), (0, 0));
+    assert!(last_log(&net, 1).contains("the seeds app:1 to resolve"), "{}", last_log(&net, 1));
+    net.start(0);
+    net.run(5 * SECOND);
+    assert_eq!(net.members().len(), 3);
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use super::super::contacts::{Contacts, Via};
 use super::super::own::Own;
-use super::super::{Record, Report, View};
+use super::super::{Record, Report, Settings, View};
 use super::scene::{list, report};
 use super::settings;
 use crate::types::{ClusterId, Time, Zxid};
@@ -45,6 +45,32 @@ fn caller_counts_unless_the_own_seeds_reach_a_different_ensemble() {
 fn seed_with_a_different_ensemble_name_never_counts() {
     let seed = |server, name| (named(name, member(server, 7)), Via::OwnSeed);
     assert_eq!(related([seed(1, "orders"), seed(2, "billing")]), [1]);
+}
+
+#[test]
+fn replicas_need_a_seed_in_common_unless_both_have_a_name() {
+    let is_other = |seeds: &[&str], names: [Option<&str>; 2]| {
+        let [own_name, name] = names.map(|name| name.map(str::to_owned));
+        let seeds = seeds.iter().map(|seed| (*seed).to_owned()).collect();
+        let own = Settings { seeds, name: own_name, ..settings("new:1") };
+        let mut other = Report { name, seeds: Some(vec!["app:1".to_owned()]), ..Report::default() };
+        other.replica.address = "old:1".to_owned();
+        other.has_other_seeds(&own)
+    };
+    assert!(!is_other(&["next:1", "app:1"], [None, None]));
+    assert!(!is_other(&["old:1"], [None, None]));
+    assert!(!is_other(&["next:1"], [Some("app"), Some("app")]));
+    for names in [[None, None], [Some("app"), None], [None, Some("app")]] {
+        assert!(is_other(&["next:1"], names), "{names:?}");
+    }
+}
+
+#[test]
+fn report_of_the_last_release_has_no_seeds_and_matches_any() {
+    let mut json = serde_json::to_value(member(1, 7)).unwrap();
+    json.as_object_mut().unwrap().remove("seeds").unwrap();
+    let report: Report = serde_json::from_value(json).unwrap();
+    assert!(!report.has_other_seeds(&settings("new:1")));
 }
 
 #[test]
