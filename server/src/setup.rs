@@ -2,7 +2,7 @@
 
 use std::fs;
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use quorate::node::entropy;
 
@@ -60,6 +60,7 @@ impl Setup {
             my_id,
             initialize: settings.data_dir.join("initialize").exists(),
             had_data: settings.data_dir.join(HAD_DATA).exists() || has_zookeeper_data,
+            is_in_image: Path::new(&*settings.file) == image_file(),
         };
         let seed = entropy().map_err(|source| RunError::System { what: "entropy", source })?;
         let mut plan = ServerPlan::of(&settings, &data_dir, seed)?;
@@ -107,6 +108,11 @@ impl Surroundings for ThisMachine {
 /// Returns a variable of the image, unless it is empty.
 pub(crate) fn variable(name: &str) -> Option<String> {
     std::env::var(name).ok().map(|value| value.trim().to_owned()).filter(|value| !value.is_empty())
+}
+
+/// Returns the path of the image's `zoo.cfg`.
+pub(crate) fn image_file() -> PathBuf {
+    Path::new(&variable("ZOO_CONF_DIR").unwrap_or_else(|| "/conf".to_owned())).join("zoo.cfg")
 }
 
 /// Returns whether the image's variables stand for this configuration and its `myid`, until `quorate container` has written them.

@@ -14,10 +14,15 @@ use crate::zab::Zab;
 type Record = (EnsembleId, BTreeMap<ServerId, Zxid>);
 
 /// Returns the committed entry that `server` has acknowledged by its own record, if its log ends before that entry.
+///
+/// An empty storage no longer knows its ensemble, so any record shows a loss.
 pub(crate) fn lost_entry(record: &[u8], server: ServerId, recovered: &Recovered) -> Option<Zxid> {
     let (ensemble, voters) = codec::decode::<Record>(record).ok()?;
-    let own = *voters.get(&server)?;
-    (recovered.membership.ensemble == Some(ensemble) && own > recovered.tip()).then_some(own)
+    let own = voters.get(&server).copied();
+    match recovered.membership.ensemble {
+        None if recovered.tip() == Zxid::ZERO => own.or_else(|| voters.into_values().max()),
+        stored => own.filter(|own| stored == Some(ensemble) && *own > recovered.tip()),
+    }
 }
 
 /// Returns the record of how far each voter has acknowledged, or `None` if there is none.

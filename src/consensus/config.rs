@@ -32,8 +32,8 @@ pub struct ConsensusConfig {
     pub election_wait: Duration,
     /// How many entries are delivered between two snapshots; 100,000 by default.
     pub snapshot_every: u64,
-    /// Whether servers whose storages are empty and [possibly lost](crate::types::DiskState::MaybeLost) found an ensemble, once
-    /// all voters have reported that they have no data; by default they do.
+    /// Whether servers with empty storages bootstrap an ensemble, once all voters have reported that they have no data; by default
+    /// they do. With `false`, such a server does not vote until a leader has synchronised it, whatever its storage reports.
     pub may_found: bool,
     /// Whether the server withholds its vote until a leader has synchronised it. Set this for one start, after its disk was
     /// restored from an older image.
@@ -101,8 +101,8 @@ impl ConsensusConfig {
             },
             gives_way: self.gives_way,
             founding: FoundingPolicy {
-                founders: Founders::all_voters_if(self.may_found),
                 waits_for_sync: self.waits_for_sync,
+                ..FoundingPolicy::new(Founders::all_voters_if(self.may_found))
             },
         }
     }

@@ -108,10 +108,10 @@ pub(crate) enum Fatal {
     FeatureLevel(u16),
 }
 
-/// Returns why a server may have lost a part of its data. A server without any data is no such case: it may be new.
-pub(crate) fn loss_to_report(recovered: &Recovered) -> Option<String> {
+/// Returns why a server may have lost a part of its data. A server without any trace of data is no such case: it may be new.
+pub(crate) fn loss_to_report(recovered: &Recovered, policy: FoundingPolicy) -> Option<String> {
     let has_data = recovered.tip() > Zxid::ZERO || recovered.current_epoch > Epoch::ZERO;
-    if has_data { recovered.possible_loss() } else { None }
+    if has_data || policy.has_lost_writes { recovered.possible_loss() } else { None }
 }
 
 impl Protocol {
@@ -123,9 +123,9 @@ impl Protocol {
         rng: &mut SeededRng,
     ) -> Self {
         let ProtocolConfig { election, zab, founding: policy, gives_way } = config;
-        let loss_at_start = loss_to_report(&recovered);
-        if policy.waits_for_sync {
-            recovered.disk_state = DiskState::MaybeLost("it was started without a vote".to_owned());
+        let loss_at_start = loss_to_report(&recovered, policy);
+        if let Some(reason) = policy.reason_to_withhold_vote(&recovered) {
+            recovered.disk_state = DiskState::MaybeLost(reason.to_owned());
         }
         Self {
             own: OwnState::new(zab.server),
@@ -149,7 +149,7 @@ impl Protocol {
     pub(crate) fn start(&mut self, now: Time) {
         self.own.looking_since = now;
         self.health.start(now);
-        self.count_as_new_if_all_are();
+        self.count_as_new_if_allowed();
         self.begin_election(now);
     }
 
@@ -468,7 +468,16 @@ impl Protocol {
     }
 
     pub(crate) fn missing_voters(&self) -> Option<MissingVoters> {
-        if self.own.is_serving { None } else { self.election.missing_voters() }
+        if self.own.is_serving {
+            return None;
+        }
+        let (mut missing, view) = (self.election.missing_voters()?, self.view());
+        if self.founding.awaits_voters(&view) {
+            // The election takes an empty voter that already votes for one with data.
+            missing.without_data =
+                view.quorum.voters().filter(|voter| !missing.silent.contains(voter)).collect();
+        }
+        Some(missing)
     }
 
     /// Returns the conditions that an operator has to end.

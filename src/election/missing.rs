@@ -16,29 +16,50 @@ pub struct MissingVoters {
     pub voter_count: usize,
 }
 
+impl MissingVoters {
+    /// Describes the voters, without any advice.
+    pub(crate) fn facts(&self) -> String {
+        let mut text = "there is no leader".to_owned();
+        if !self.silent.is_empty() {
+            text += &format!("; no answer from: {}", Servers(&self.silent));
+        }
+        if !self.without_data.is_empty() && self.without_data.len() < self.voter_count {
+            let servers = Servers(&self.without_data);
+            text += &format!(
+                "; waiting for a leader because their data is missing or may be incomplete: {servers}"
+            );
+        }
+        text
+    }
+}
+
 impl fmt::Display for MissingVoters {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { silent, without_data, voter_count } = self;
         if without_data.len() == *voter_count {
             return f.write_str(
-                "no server can be elected, because every voter has no data or may have lost some. If the ensemble is new, format the \
-                 directory of each server: call `FileStorage::format` or, for the `quorate` binary, create a file `initialize` in \
-                 dataDir or set db.autocreate=true for one startup. If the ensemble had data, restore it. If the servers were started \
-                 without a vote (`--no-vote` or `waits_for_sync`), restart them without that option",
+                "no server can be elected, because every voter has no data or may have lost some. If the ensemble is new, remove \
+                 `may_found(false)` and format the directory of each server: call `FileStorage::format` or, for the `quorate` binary, \
+                 create a file `initialize` in dataDir or set db.autocreate=true for one startup. If the ensemble had data, restore \
+                 it. If the servers were started without a vote (`--no-vote` or `waits_for_sync`), restart them without that option",
             );
         }
-        f.write_str("there is no leader")?;
-        if !silent.is_empty() {
-            write!(f, "; no answer from: {}", Servers(silent))?;
-        }
-        if !without_data.is_empty() {
-            let servers = Servers(without_data);
+        f.write_str(&self.facts())?;
+        if without_data.is_empty() {
+            Ok(())
+        } else if silent.is_empty() {
+            f.write_str(". If this lasts, see \"Most servers are lost\" in docs/operating/lost-data.md")
+        } else if silent.len() + without_data.len() == *voter_count {
             write!(
                 f,
-                "; waiting for a leader because their data is missing or may be incomplete: {servers}"
-            )?;
+                ". A server that does not answer may have the data, so start {}. Only if this ensemble has never run, you can instead \
+                 create a file `initialize` in dataDir on the other servers and restart them (in the image, set db.autocreate=true \
+                 for one start; for embedded servers, call `FileStorage::format`)",
+                Servers(silent)
+            )
+        } else {
+            Ok(())
         }
-        Ok(())
     }
 }
 
@@ -63,10 +84,15 @@ mod tests {
         let servers = |numbers: &[u64]| numbers.iter().copied().map(ServerId::new).collect();
         let some = MissingVoters { silent: servers(&[3]), without_data: servers(&[1, 2]), voter_count: 3 };
         assert_eq!(
-            some.to_string(),
+            some.facts(),
             "there is no leader; no answer from: server 3; waiting for a leader because their data is missing or may be \
              incomplete: server 1, server 2"
         );
+        for remedy in ["so start server 3", "has never run", "`initialize`", "db.autocreate=true"] {
+            assert!(some.to_string().contains(remedy), "{some}");
+        }
+        let one_has_data = MissingVoters { without_data: servers(&[1]), ..some };
+        assert_eq!(one_has_data.to_string(), one_has_data.facts());
         let none = MissingVoters { silent: Vec::new(), without_data: servers(&[1, 2, 3]), voter_count: 3 };
         assert!(none.to_string().contains("format the directory of each server"), "{none}");
     }

@@ -42,6 +42,22 @@ pub enum NodeError {
         /// The zxid of the last entry that was read.
         after: Zxid,
     },
+    /// The log of the only voter ends before a write that this server has acknowledged. All intact entries are unchanged.
+    #[error(
+        "acknowledged writes are lost: the log in {location} ends at {tip}, but this server has acknowledged {acknowledged}, and there \
+         is no other voter. Check the disk. To continue without those writes, run `quorate recover --accept-loss`, or restore what \
+         `quorate rescue` saves. If the files were copied from a running server, or you mean to start with an empty log, delete the \
+         file `acknowledged`"
+    )]
+    #[non_exhaustive]
+    WritesLost {
+        /// Where the storage is.
+        location: String,
+        /// The end of the log.
+        tip: Zxid,
+        /// The last write that the server has recorded as acknowledged.
+        acknowledged: Zxid,
+    },
     /// The peer could not be created from the recovered state. Nothing was changed.
     #[error(transparent)]
     Peer(#[from] PeerError),

@@ -19,7 +19,7 @@ use crate::data_dir;
 use crate::error::RunError;
 use crate::input::{self, MAX_CONFIG_LEN, MAX_VALUE_LEN};
 use crate::run::{self, LogFormat, signals};
-use crate::setup::{self, Setup, variable};
+use crate::setup::{self, Setup, image_file, variable};
 
 /// The options of `quorate container`.
 #[derive(clap::Args, Clone, Debug)]
@@ -37,7 +37,7 @@ pub(crate) async fn main(options: &ContainerOptions) -> ExitCode {
     let result = serve(options).await;
     let user = rustix::process::geteuid().as_raw();
     let advice = match &result {
-        Err(RunError::InvalidConfig(_)) if is_written(&file()).unwrap_or(false) => {
+        Err(RunError::InvalidConfig(_)) if is_written(&image_file()).unwrap_or(false) => {
             "this zoo.cfg is generated from environment variables; put additional settings in ZOO_CFG_EXTRA"
                 .to_owned()
         }
@@ -100,17 +100,13 @@ async fn serve(options: &ContainerOptions) -> Result<(), RunError> {
     Err(RunError::System { what: "new process", source })
 }
 
-fn file() -> PathBuf {
-    Path::new(&variable("ZOO_CONF_DIR").unwrap_or_else(|| "/conf".to_owned())).join("zoo.cfg")
-}
-
 fn is_written(file: &Path) -> Result<bool, RunError> {
     Ok(!file.exists() || input::read(file, MAX_CONFIG_LEN)?.starts_with(HEADING.as_bytes()))
 }
 
 /// Writes `zoo.cfg` and `myid`. Returns the path of the first.
 fn prepare() -> Result<PathBuf, RunError> {
-    let file = file();
+    let file = image_file();
     let is_written = is_written(&file)?;
     if is_written {
         write(&file, &image::configuration(variable))?;

@@ -26,6 +26,7 @@ pub(super) async fn remove(
 ) -> Result<(), RunError> {
     (setup.settings.admin.address, setup.settings.metrics, setup.settings.backups) = (None, None, None);
     (setup.plan.clients.plain, setup.plan.clients.secure, setup.plan.may_start_new) = (None, None, false);
+    setup.plan.node.peer.set_founds_when_all_are_new(false);
     let interrupted = || RunError::System {
         what: "confirmation that the servers were removed",
         source: io::Error::new(io::ErrorKind::Interrupted, "a signal interrupted the command; run it again"),

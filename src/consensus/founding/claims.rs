@@ -9,7 +9,7 @@ use crate::zab::ZabConfig;
 
 use super::super::view::View;
 use super::super::{EnsembleProblem, Role};
-use super::{Claim, FoundingPolicy, Standing, Verdict, decide, epoch_by_clock};
+use super::{Claim, Founders, FoundingPolicy, Standing, Verdict, decide, epoch_by_clock};
 
 /// How long a server that has not served yet waits for answers before it leads, unless the sync timeout is shorter.
 const ANSWER_WAIT: Duration = Duration::from_millis(750);
@@ -39,6 +39,7 @@ pub(in crate::consensus) struct Founding {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(in crate::consensus) struct Position {
     verdict: Verdict,
+    awaits_voters: bool,
     part: Part,
 }
 
@@ -127,16 +128,30 @@ impl Founding {
         self.claims.get(&server).is_some_and(|claim| claim.is_outranked(self.verdict(view)))
     }
 
-    /// Returns whether this empty voter should now count as new, and so vote. It must be configured to bootstrap with all other
-    /// voters, and none of them may have data.
+    /// Returns whether this empty voter should now count as new, and so vote.
     pub(in crate::consensus) fn counts_as_new(&self, view: &View<'_>) -> bool {
-        let has_reported = |voter| voter == view.server || self.claims.contains_key(&voter);
-        self.policy.counts_as_new_with_all()
+        let is_allowed = match self.policy.founders_in_effect() {
+            Founders::Nobody | Founders::Declared => false,
+            Founders::AllVoters => !self.awaits_voters(view),
+            Founders::LowestVoters => true,
+        };
+        is_allowed
             && view.role == Role::Looking
             && view.may_have_lost_data
             && view.is_voter()
-            && view.quorum.voters().all(has_reported)
             && self.verdict(view) == Verdict::Found(Standing::Empty)
+    }
+
+    /// Returns whether this server knows of no data, but must not bootstrap an ensemble because a silent voter may have some.
+    pub(in crate::consensus) fn awaits_voters(&self, view: &View<'_>) -> bool {
+        let is_silent = |voter: &ServerId| *voter != view.server && !self.claims.contains_key(voter);
+        let Some(lowest_silent) = view.quorum.voters().filter(is_silent).min() else { return false };
+        let is_needed = match self.policy.founders_in_effect() {
+            Founders::Nobody | Founders::Declared => false,
+            Founders::AllVoters => view.may_have_lost_data,
+            Founders::LowestVoters => !view.quorum.is_reached(|voter| voter < lowest_silent),
+        };
+        is_needed && self.verdict(view) == Verdict::Found(Standing::Empty)
     }
 
     pub(in crate::consensus) fn position(&self, view: &View<'_>) -> Position {
@@ -144,7 +159,7 @@ impl Founding {
             votes: self.candidate(view).is_some(),
             stands_without_vote: self.stands_without_vote(view),
         };
-        Position { verdict: self.verdict(view), part }
+        Position { verdict: self.verdict(view), awaits_voters: self.awaits_voters(view), part }
     }
 
     /// Returns how the election must change, if this server looks for a leader and no longer has the position `before`.
@@ -182,7 +197,9 @@ impl Founding {
         };
         awaited.retain(|server| *server != view.server);
         Restraint {
-            forbids: matches!(verdict, Verdict::Defer(_)) || view.may_have_lost_data,
+            forbids: matches!(verdict, Verdict::Defer(_))
+                || view.may_have_lost_data
+                || self.awaits_voters(view),
             stands_without_vote: self.stands_without_vote(view),
             awaited,
             wait: ANSWER_WAIT.min(self.sync_timeout),

@@ -57,13 +57,13 @@ impl Protocol {
     ) {
         let before = self.founding.position(&self.view());
         self.founding.record_claim(now, from, ensemble, candidate);
-        self.count_as_new_if_all_are();
+        self.count_as_new_if_allowed();
         if let Some(revision) = self.founding.revision(&self.view(), before) {
             self.revise_election(now, revision);
         }
     }
 
-    pub(super) fn count_as_new_if_all_are(&mut self) {
+    pub(super) fn count_as_new_if_allowed(&mut self) {
         if self.founding.counts_as_new(&self.view()) {
             self.zab.count_as_new();
         }

@@ -19,7 +19,7 @@ pub(crate) enum NotServing {
         "{}. This server may have lost data: {cause}. If the voters with intact data cannot form a quorum, bootstrap a new ensemble \
          from the newest data: run `quorate recover --accept-loss` or, for an embedded server, use `backup::rescue` or \
          `backup::Survivor`",
-        without_advice(.missing)
+        .missing.facts()
     )]
     MayHaveLostData { missing: MissingVoters, cause: String },
     /// There is no leader, because this server cannot count the voters that have lost acknowledged writes.
@@ -27,7 +27,7 @@ pub(crate) enum NotServing {
         "{}. An attempt to lead failed, because acknowledged writes are missing on {}. Start any voters that are down. If all voters \
          were restored from volume snapshots or copied files, stop them, delete the file `acknowledged` of each, and start the one \
          with the longest log first; see \"Files were copied\" in docs/operating/lost-data.md",
-        without_advice(.missing),
+        .missing.facts(),
         Servers(.servers)
     )]
     VotersLostWrites { missing: MissingVoters, servers: Vec<ServerId> },
@@ -148,14 +148,5 @@ impl NotServing {
             // These take long with a large state, and need no operator. If attempts keep failing, the reason is a different one.
             Self::Elected | Self::Joining(_) | Self::ComparesMachines => None,
         }
-    }
-}
-
-/// Describes the missing voters. If no voter has intact data, their own text would advise formatting.
-fn without_advice(missing: &MissingVoters) -> String {
-    if missing.without_data.len() == missing.voter_count {
-        "there is no leader".to_owned()
-    } else {
-        missing.to_string()
     }
 }

@@ -70,10 +70,9 @@ fn voter_that_was_killed_under_load_loses_at_most_the_last_second() {
 }
 
 #[test]
-fn lone_server_refuses_or_logs_each_loss_but_that_of_the_last_second() {
+fn lone_server_refuses_each_loss_but_that_of_the_last_second() {
     let mut expected = BTreeSet::from([Outcome::Whole, Outcome::Refuses]);
     assert_eq!(outcomes(true, Stop::Clean), expected);
-    expected.insert(Outcome::LosesLoudly);
     assert_eq!(outcomes(true, Stop::KilledIdle), expected);
     expected.insert(Outcome::LosesLastSecond);
     assert_eq!(outcomes(true, Stop::KilledBusy), expected);

@@ -3,8 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 
+use quorate::election::MissingVoters;
 use quorate::peer::{Role, Status};
-use quorate::types::{SessionId, ZnodePath};
+use quorate::types::{SessionId, ZnodePath, Zxid};
 
 use super::{ConnectionReport, HostFacts, ServerReport, VERSION, Word};
 
@@ -21,7 +22,11 @@ pub fn response(word: Word, report: &ServerReport, host: &dyn HostFacts) -> Stri
         _ => {}
     }
     let Some(status) = report.status.as_ref().filter(|status| status.serving || status.read_only) else {
-        return if word == Word::Isro { "null".to_owned() } else { NOT_SERVING.to_owned() };
+        return match (word, report.status.as_ref().and_then(awaited_data)) {
+            (Word::Isro, _) => "null".to_owned(),
+            (Word::Srvr, Some(missing)) => format!("{NOT_SERVING}{missing}\n"),
+            _ => NOT_SERVING.to_owned(),
+        };
     };
     match word {
         Word::Isro => if status.read_only { "ro" } else { "rw" }.to_owned(),
@@ -50,6 +55,11 @@ pub fn response(word: Word, report: &ServerReport, host: &dyn HostFacts) -> Stri
         Word::Wchs => watch_summary(report, status),
         Word::Ruok | Word::Envi | Word::Gtmk | Word::Stmk => String::new(),
     }
+}
+
+/// Returns the voters that a server without data is waiting for. ZooKeeper would bootstrap an ensemble instead, so `srvr` explains that.
+fn awaited_data(status: &Status) -> Option<&MissingVoters> {
+    status.missing.as_ref().filter(|missing| status.logged == Zxid::ZERO && !missing.without_data.is_empty())
 }
 
 fn mode(report: &ServerReport, status: &Status) -> String {

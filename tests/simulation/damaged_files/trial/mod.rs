@@ -3,7 +3,6 @@
 //! With three voters, the *stale* one has missed the last writes. Only the *victim* and the *holder* have them. The victim and the
 //! stale server start first, and the holder only if those two do not serve.
 
-mod errors;
 mod faults;
 #[cfg(test)]
 mod remedies;
@@ -63,8 +62,6 @@ pub enum Outcome {
     Whole,
     /// The victim stops with an error, or never serves.
     Refuses,
-    /// A lone server has lost notes, and logs an error.
-    LosesLoudly,
     /// Notes of the last moments before a kill are lost. That is a stated limit.
     LosesLastSecond,
 }
@@ -131,7 +128,7 @@ impl Past {
         if let Some(found) = servers.notes(&[VICTIM, STALE], Duration::from_secs(5)).await
             && found < self.notes
         {
-            return self.excuse_loss(found, fault, servers.has_logged_error());
+            return self.excuse_loss(found, fault);
         }
         if !self.setup.is_alone {
             servers.start(HOLDER, None)?;
@@ -159,14 +156,9 @@ impl Past {
         self.check_rescue(fault, damaged).map(|()| Outcome::Refuses)
     }
 
-    fn excuse_loss(&self, found: usize, fault: &Fault, has_logged_error: bool) -> Result<Outcome, String> {
-        if fault.shortens_log(&self.files) {
-            if self.setup.is_alone && has_logged_error {
-                return Ok(Outcome::LosesLoudly);
-            }
-            if found >= self.settled_notes {
-                return Ok(Outcome::LosesLastSecond);
-            }
+    fn excuse_loss(&self, found: usize, fault: &Fault) -> Result<Outcome, String> {
+        if fault.shortens_log(&self.files) && found >= self.settled_notes {
+            return Ok(Outcome::LosesLastSecond);
         }
         Err(format!("{found} of {} acknowledged notes are served", self.notes))
     }

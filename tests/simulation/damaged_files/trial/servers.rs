@@ -12,9 +12,7 @@ use quorate::peer::{Ensemble, PeerConfig};
 use quorate::storage::{FileStorage, FileStorageOptions, IfEmpty};
 use quorate::{Client, ClusterId, Node, SeededRng, ServerId};
 use quorate_sim::World;
-use tracing::instrument::WithSubscriber as _;
 
-use super::errors::Errors;
 use super::faults::{Directory, Fault, Image};
 use super::{HOLDER, STALE, Setup, Stop, VICTIM};
 
@@ -27,7 +25,6 @@ pub(super) struct Servers {
     directories: BTreeMap<ServerId, Directory>,
     /// A server is killed when its handle is dropped.
     running: BTreeMap<ServerId, (Node, RemoteHandle<Result<(), NodeError>>)>,
-    errors: Errors,
 }
 
 impl Setup {
@@ -64,7 +61,7 @@ impl Servers {
     }
 
     fn of(world: &World, setup: Setup, directories: BTreeMap<ServerId, Directory>) -> Self {
-        Self { world: world.clone(), setup, directories, running: BTreeMap::new(), errors: Errors::default() }
+        Self { world: world.clone(), setup, directories, running: BTreeMap::new() }
     }
 
     pub(super) fn start_all(&mut self) -> Result<(), String> {
@@ -92,7 +89,7 @@ impl Servers {
         let (transport, clock) = (self.world.network().transport(server), self.world.clock());
         let (node, driver) = Node::start(config.into(), Arc::new(transport), storage.into(), Arc::new(clock))
             .map_err(|error| error.to_string())?;
-        let (task, handle) = driver.with_subscriber(self.errors.dispatch()).remote_handle();
+        let (task, handle) = driver.remote_handle();
         drop(self.world.spawn(task));
         self.running.insert(server, (node, handle));
         Ok(())
@@ -163,10 +160,6 @@ impl Servers {
     #[cfg(test)]
     pub(super) async fn problems(&self, server: ServerId) -> String {
         self.running[&server].0.problems().await.unwrap().iter().map(ToString::to_string).collect()
-    }
-
-    pub(super) fn has_logged_error(&self) -> bool {
-        self.errors.any()
     }
 
     fn seed(&self, server: ServerId) -> [u8; 32] {
