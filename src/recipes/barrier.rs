@@ -41,9 +41,23 @@ impl Barrier {
     ///
     /// Returns an error if the session ends, or if the servers refuse a request.
     pub async fn create(&self) -> Result<(), RecipeError> {
-        match self.client.create_with_containers(&self.path, &[], CreateMode::PERSISTENT).await {
-            Err(error) if error.is(ErrorCode::NodeExists) => Ok(()),
-            outcome => Ok(outcome?),
+        let Self { client, path } = self;
+        loop {
+            match client.create_with_containers(path, &[], CreateMode::PERSISTENT).await {
+                Err(error) if error.is(ErrorCode::NodeExists) => {}
+                outcome => return Ok(outcome?),
+            }
+            // A node without data may be the parent of another recipe, which becomes persistent only when it gets data.
+            let node = match client.get(path).await {
+                Ok(node) if node.data.is_none() => node,
+                Err(error) if error.is(ErrorCode::NoNode) => continue,
+                Err(error) if !error.is(ErrorCode::NoAuth) => return Err(error.into()),
+                _ => return Ok(()),
+            };
+            match client.compare_and_set(path, &node.stat, []).await {
+                Err(error) if error.is(ErrorCode::NoNode) || error.is(ErrorCode::BadVersion) => {}
+                outcome => return Ok(outcome?),
+            }
         }
     }
 

@@ -1,6 +1,6 @@
 use std::collections::BTreeSet;
 
-use crate::client::{Client, NodeData};
+use crate::client::{Client, NodeData, ParentKind};
 use crate::types::{ErrorCode, PathError, ZnodePath};
 
 use super::RecipeError;
@@ -41,7 +41,8 @@ impl DoubleBarrier {
     ///
     /// Returns an error if the path is invalid.
     pub fn new(client: &Client, path: impl AsRef<str>, count: usize) -> Result<Self, PathError> {
-        Ok(Self { client: client.clone(), path: ZnodePath::parse(path)?, count })
+        let path = ZnodePath::parse(path)?;
+        Ok(Self { client: client.with_parent_kind(ParentKind::WrittenContainer(path.clone())), path, count })
     }
 
     /// Waits until the group is complete. Dropping the future cancels the attempt, and leaves no ephemeral node or watch behind.

@@ -140,7 +140,7 @@ impl Claim {
     }
 
     fn delete_in(&self, multi: Multi) -> Multi {
-        // The path does not identify the item: the numbers of items start again when their empty parent is deleted.
+        // The path does not identify the item: the numbers of items start again if the queue is deleted and created again.
         multi.delete(&self.path, ExpectedVersion::Any).if_created_at(self.stat.czxid)
     }
 }

@@ -9,7 +9,9 @@ use quorate::types::WriteResult;
 use quorate::{Acl, CreateMode, ErrorCode, ExpectedVersion, Refusal};
 use quorate_sim::World;
 
-use super::support::{FEW_SEEDS, TIMEOUT, check, check_with, short_lived_containers, writes_of};
+use super::support::{
+    FEW_SEEDS, TIMEOUT, check, check_with, delete_queue, short_lived_containers, writes_of,
+};
 
 fn queue(client: &Client) -> Queue {
     Queue::new(client, "/app/jobs").unwrap()
@@ -37,6 +39,8 @@ fn item_is_added_with_the_other_writes_whether_or_not_the_queue_has_its_nodes() 
                 assert_eq!(item.data(), data);
                 item.done().await.unwrap();
             }
+            world.sleep(Duration::from_secs(10)).await;
+            delete_queue(&client, "/app/jobs").await;
             world.sleep(Duration::from_secs(10)).await;
         }
     });

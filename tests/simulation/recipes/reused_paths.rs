@@ -19,9 +19,7 @@ fn finishing_a_cancelled_item_leaves_the_later_item_with_its_name() {
         let cancelled = Queue::new(&world.client(), "/jobs").unwrap().consumer().take().await.unwrap();
         let names = client.children("/jobs/entries").await.unwrap().names;
         client.delete(format!("/jobs/entries/{}", names[0])).await.unwrap();
-        while client.exists("/jobs/entries").await.unwrap().is_some() {
-            world.sleep(Duration::from_millis(100)).await;
-        }
+        client.delete("/jobs/entries").await.unwrap();
         queue.put("later").await.unwrap();
         assert_eq!(client.children("/jobs/entries").await.unwrap().names, names);
         let done = cancelled.done().await;

@@ -93,6 +93,13 @@ pub(crate) fn open(process: &Process) -> impl FnMut() -> Ready<Result<Client, Cl
     move || ready(Ok(process.client_with(options())))
 }
 
+/// Deletes an empty queue as the guide says.
+pub(crate) async fn delete_queue(client: &Client, path: &str) {
+    let nodes = ["/entries", "/taken", ""].map(|child| format!("{path}{child}"));
+    let delete = |multi: quorate::client::Multi, node| multi.delete(node, quorate::ExpectedVersion::Any);
+    nodes.into_iter().fold(client.multi(), delete).await.unwrap();
+}
+
 /// A configuration in which empty containers are deleted after a second.
 pub(crate) fn short_lived_containers() -> WorldConfig {
     let timing = Timing { container_grace: Duration::from_secs(1), ..Timing::default() };
