@@ -73,10 +73,14 @@ impl Application<'_> {
             Txn::Delete { path } => self.delete(path),
             Txn::DeleteTree { path } => self.delete_tree(path),
             Txn::SetData { path, data, version } => self.set_data(path, data.as_ref(), *version),
-            Txn::SetAcl { path, acl, version } => {
-                let id = self.find(path)?;
-                self.tree.replace_acl(id, acl, *version);
-                Ok(WriteResult::AclSet(self.tree.slab.get(id).stat()))
+            Txn::SetAcl { path, acl, version } => self.set_acl(path, acl, *version),
+            Txn::SetDataAndRetain { path, data, version } => {
+                self.tree.retain(self.find(path)?);
+                self.set_data(path, data.as_ref(), *version)
+            }
+            Txn::SetAclAndRetain { path, acl, version } => {
+                self.tree.retain(self.find(path)?);
+                self.set_acl(path, acl, *version)
             }
             Txn::Check => Ok(WriteResult::Checked),
             Txn::Multi(_)
@@ -161,6 +165,12 @@ impl Application<'_> {
         let acl = tree.acls.get(tree.slab.get(id).acl).clone();
         self.push_change(path.clone(), ChangeKind::DataChanged, acl);
         Ok(WriteResult::DataSet(self.tree.slab.get(id).stat()))
+    }
+
+    fn set_acl(&mut self, path: &ZnodePath, acl: &Acl, version: i32) -> Result<WriteResult, ErrorCode> {
+        let id = self.find(path)?;
+        self.tree.replace_acl(id, acl, version);
+        Ok(WriteResult::AclSet(self.tree.slab.get(id).stat()))
     }
 
     /// Deletes every ephemeral that the session has in this tree, even if the leader counted fewer when it made the

@@ -67,7 +67,10 @@ impl<'a> DryRun<'a> {
                 within.for_each(|(_, node)| *node = None);
                 self.remove(path);
             }
-            Txn::SetData { path, .. } | Txn::SetAcl { path, .. } => {
+            Txn::SetData { path, .. }
+            | Txn::SetAcl { path, .. }
+            | Txn::SetDataAndRetain { path, .. }
+            | Txn::SetAclAndRetain { path, .. } => {
                 self.find(path.as_str())?;
             }
             Txn::Check => {}

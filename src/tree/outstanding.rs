@@ -89,6 +89,8 @@ pub(super) struct NodeView {
     pub(super) aversion: i32,
     pub(super) created: u64,
     pub(super) children: u64,
+    /// Whether the node has data, which may be empty.
+    pub(super) has_data: bool,
     pub(super) data_len: usize,
     pub(super) mtime: WallTime,
 }
@@ -237,7 +239,7 @@ impl OutstandingChanges {
         }
     }
 
-    /// Records new data. `node` is the state after the write, except that its `data_len` is still the old length.
+    /// Records new data. `node` is the state after the write, except that it still describes the old data.
     pub(super) fn record_data(
         &mut self,
         tree: &Tree,
@@ -248,7 +250,7 @@ impl OutstandingChanges {
     ) {
         let old = Usage::of_node(node.data_len);
         let data_len = data.map_or(0, Bytes::len);
-        self.put(path.clone(), zxid, Some(NodeView { data_len, ..node }));
+        self.put(path.clone(), zxid, Some(NodeView { has_data: data.is_some(), data_len, ..node }));
         self.grow(tree, zxid, path, Usage::of_node(data_len).minus(old));
         self.set_limits(tree, zxid, path, Some(data));
     }
@@ -293,7 +295,7 @@ impl OutstandingChanges {
 
     /// Starts to record changes so that [`rollback`](Self::rollback) can undo them.
     pub(super) fn begin(&mut self) {
-        self.undo = Some(Vec::new());
+        self.undo.get_or_insert_default();
     }
 
     /// Keeps the changes since [`begin`](Self::begin).

@@ -20,10 +20,11 @@ pub enum ErrorCode {
     /// The operation is not implemented.
     #[error("the operation is not implemented")]
     Unimplemented = -6,
-    /// An argument is wrong: an invalid path, mode or time to live, or a reserved node. Or the data or the request is too large.
+    /// An argument is wrong: an invalid path, mode or time to live, or a reserved node. Or a put has found an ephemeral or TTL node. Or the
+    /// data or the request is too large.
     #[error(
-        "an argument is wrong: an invalid path, mode, time to live or limit, or a reserved node; or the data is too large \
-         (`data_len`, 1 MiB by default)"
+        "an argument is wrong: an invalid path, mode, time to live or limit, or a reserved node; a `put` on an ephemeral or TTL node, \
+         which needs `set`; or the data is too large (`data_len`, 1 MiB by default)"
     )]
     BadArguments = -8,
     /// A server that should become a voter is not synced, or too few of the other new voters are synced.

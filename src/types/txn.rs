@@ -152,4 +152,34 @@ pub enum Txn {
     /// Raises the feature level. From now on, servers may use the transactions and messages that this level introduces.
     /// All members support the new level. The level never decreases.
     FeatureLevel(u16),
+    /// Like [`SetData`](Self::SetData), and makes a container persistent. From feature level 7.
+    SetDataAndRetain {
+        /// The container.
+        path: ZnodePath,
+        /// The new data.
+        #[serde(deserialize_with = "super::shared::optional_bytes")]
+        data: Option<Bytes>,
+        /// The data version after the change.
+        version: i32,
+    },
+    /// Like [`SetAcl`](Self::SetAcl), and makes a container persistent. From feature level 7.
+    SetAclAndRetain {
+        /// The container.
+        path: ZnodePath,
+        /// The new ACL, with `auth` entries already replaced.
+        acl: Acl,
+        /// The ACL version after the change.
+        version: i32,
+    },
+}
+
+impl Txn {
+    /// Returns the first container that the transaction makes persistent.
+    pub(crate) fn retained(&self) -> Option<&ZnodePath> {
+        match self {
+            Self::SetDataAndRetain { path, .. } | Self::SetAclAndRetain { path, .. } => Some(path),
+            Self::Multi(operations) => operations.iter().find_map(Self::retained),
+            _ => None,
+        }
+    }
 }

@@ -80,7 +80,7 @@ impl Clients {
     /// Records the changes of ACLs in a transaction that is about to be applied, and disconnects the clients whose watches
     /// they interrupt.
     pub(in crate::peer) fn handle_acl_changes(&mut self, core: &mut Core, zxid: Zxid, txn: &Txn) {
-        if !matches!(txn, Txn::SetAcl { .. } | Txn::Multi(_)) {
+        if !sets_acl(txn) && !matches!(txn, Txn::Multi(_)) {
             return;
         }
         let (mut interrupted, mut checks) = (BTreeSet::new(), 0);
@@ -123,20 +123,29 @@ impl Clients {
     }
 }
 
+const fn sets_acl(txn: &Txn) -> bool {
+    matches!(txn, Txn::SetAcl { .. } | Txn::SetAclAndRetain { .. })
+}
+
 /// Returns the changes of ACLs in a transaction that is not applied yet. Leaves out those that cannot concern any client.
 fn access_changes(core: &Core, zxid: Zxid, txn: &Txn) -> Vec<AccessChange> {
     let txns = if let Txn::Multi(txns) = txn { txns } else { std::slice::from_ref(txn) };
     let mut changes = Vec::new();
-    if !txns.iter().any(|txn| matches!(txn, Txn::SetAcl { .. })) {
+    if !txns.iter().any(sets_acl) {
         return changes;
     }
     // The ACLs that earlier operations of the multi have set.
     let mut acls = BTreeMap::new();
     let is_public = |acl: &Acl| acl.permits(Permissions::READ, &[]);
     for txn in txns {
-        let (Txn::Create { path, acl, .. } | Txn::SetAcl { path, acl, .. }) = txn else { continue };
+        let (Txn::Create { path, acl, .. }
+        | Txn::SetAcl { path, acl, .. }
+        | Txn::SetAclAndRetain { path, acl, .. }) = txn
+        else {
+            continue;
+        };
         let earlier = acls.insert(path, acl).cloned();
-        if matches!(txn, Txn::SetAcl { .. })
+        if sets_acl(txn)
             && let Some(before) = earlier.or_else(|| Some(core.state.tree.lookup(path.as_str())?.1))
             && before != *acl
             && !(is_public(&before) && is_public(acl))

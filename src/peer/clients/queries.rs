@@ -97,7 +97,9 @@ impl Clients {
             while let Some(Change { path, kind, acl, .. }) = rest.next_if(|change| change.zxid == zxid) {
                 // Each change that writes data comes from one operation, in the same order.
                 let written = |operation| match operation {
-                    Txn::Create { path: at, data, .. } | Txn::SetData { path: at, data, .. }
+                    Txn::Create { path: at, data, .. }
+                    | Txn::SetData { path: at, data, .. }
+                    | Txn::SetDataAndRetain { path: at, data, .. }
                         if at == path =>
                     {
                         Some(data.unwrap_or_default())

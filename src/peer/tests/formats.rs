@@ -44,6 +44,8 @@ fn history() -> Vec<Transaction> {
             Txn::Check,
             Txn::SetData { path: path("/c/m"), data: Some(Bytes::from_static(b"y")), version: 1 },
         ]),
+        Txn::SetDataAndRetain { path: path("/c"), data: Some(Bytes::from_static(b"z")), version: 1 },
+        Txn::SetAclAndRetain { path: path("/c"), acl: Acl::read_only(), version: 1 },
         Txn::Refused(ErrorCode::NoNode.into()),
         Txn::Repeated,
         Txn::DeleteTree { path: path("/c") },

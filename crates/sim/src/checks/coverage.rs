@@ -57,6 +57,7 @@ points! {
     EphemeralsEnd = "a session ends and its ephemeral nodes are deleted",
     EphemeralsEndInParts = "a session with many ephemeral nodes ends in several transactions",
     ContainerReaped = "an empty container node is deleted",
+    ContainerRetained = "a write makes a container node persistent",
     TtlReaped = "a node is deleted after its time to live",
     TreeDeleted = "a whole subtree is deleted",
     MultiExecuted = "a multi of several operations is executed",

@@ -410,6 +410,7 @@ fn coverage_point(session: SessionId, txn: &Txn, changes: &[Change]) -> Option<C
         Txn::Refused(refusal) if refusal.code == ErrorCode::SessionMoved => CoveragePoint::ResumptionLogged,
         Txn::CloseSession { .. } if !changes.is_empty() => CoveragePoint::EphemeralsEnd,
         Txn::DeleteEphemerals { .. } if !changes.is_empty() => CoveragePoint::EphemeralsEndInParts,
+        Txn::SetDataAndRetain { .. } | Txn::SetAclAndRetain { .. } => CoveragePoint::ContainerRetained,
         Txn::DeleteTree { .. } if changes.len() > 1 => CoveragePoint::TreeDeleted,
         Txn::Multi(txns) if txns.len() > 1 && session != SessionId::NONE => CoveragePoint::MultiExecuted,
         _ => return None,

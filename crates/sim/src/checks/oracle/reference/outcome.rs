@@ -2,8 +2,8 @@
 
 use quorate::peer::{Answer, Reply};
 use quorate::types::{
-    Acl, AclEntry, Condition, Conditions, ErrorCode, ExpectedVersion, Identity, Permissions, Refusal,
-    SessionId, Txn, Write, WriteResult, Zxid,
+    Acl, AclEntry, Condition, Conditions, ErrorCode, ExpectedVersion, Identity, Lifetime, Permissions,
+    Refusal, SessionId, Txn, Write, WriteResult, Zxid,
 };
 
 use super::permission::parent_of;
@@ -52,6 +52,11 @@ impl ReferenceHistory {
             (Some(node), Some(Condition::CreatedAt(czxid))) if node.stat.czxid != czxid => ErrorCode::NoNode,
             (Some(node), Some(Condition::ModifiedAt(mzxid))) if node.stat.mzxid != mzxid => {
                 ErrorCode::BadVersion
+            }
+            (Some(node), Some(Condition::OrReplace))
+                if matches!(node.lifetime, Lifetime::Ephemeral | Lifetime::Ttl(_)) =>
+            {
+                ErrorCode::BadArguments
             }
             (Some(_), Some(Condition::Absent)) => ErrorCode::NodeExists,
             _ => return Ok(false),
@@ -215,12 +220,15 @@ fn is_fulfilled_by(write: &Write, txn: &Txn, identities: &[Identity]) -> bool {
         }
         (Write::Delete { path, .. }, Txn::Delete { path: gone })
         | (Write::DeleteTree { path, .. }, Txn::DeleteTree { path: gone }) => path.as_str() == gone.as_str(),
-        (Write::SetData { path, data, .. }, Txn::SetData { path: changed, data: to, .. }) => {
-            path.as_str() == changed.as_str() && data == to
-        }
-        (Write::SetAcl { path, acl, .. }, Txn::SetAcl { path: changed, acl: to, .. }) => {
-            path.as_str() == changed.as_str() && is_resolved_acl(acl, to, identities)
-        }
+        (
+            Write::SetData { path, data, .. },
+            Txn::SetData { path: changed, data: to, .. }
+            | Txn::SetDataAndRetain { path: changed, data: to, .. },
+        ) => path.as_str() == changed.as_str() && data == to,
+        (
+            Write::SetAcl { path, acl, .. },
+            Txn::SetAcl { path: changed, acl: to, .. } | Txn::SetAclAndRetain { path: changed, acl: to, .. },
+        ) => path.as_str() == changed.as_str() && is_resolved_acl(acl, to, identities),
         (Write::Check { .. }, Txn::Check) => true,
         (Write::Multi(writes), Txn::Multi(txns)) => {
             let mut pairs = writes.iter().zip(txns);
@@ -251,7 +259,7 @@ fn is_resolved_acl(requested: &Acl, made: &Acl, identities: &[Identity]) -> bool
 mod tests {
     use bytes::Bytes;
 
-    use quorate::types::{CreateMode, ExpectedVersion, Lifetime};
+    use quorate::types::{CreateMode, ExpectedVersion};
 
     use super::super::tests::{history, session, zxid};
     use super::*;

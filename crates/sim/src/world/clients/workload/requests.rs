@@ -19,10 +19,12 @@ impl Worker {
     /// Returns a random write or read. It is sent when it is awaited.
     pub(super) fn call(&mut self, client: &Client) -> BoxFuture<'static, Result<(), ClientError>> {
         match self.rng.below(10) {
-            0..=5 => {
-                let write = self.write(0);
-                client.write(write).map(|result| result.map(drop)).boxed()
-            }
+            0..=5 => match self.write(0) {
+                Write::SetData { path, data: Some(data), .. } if self.rng.chance(1, 4) => {
+                    client.put(path, data).map(|result| result.map(drop)).boxed()
+                }
+                write => client.write(write).map(|result| result.map(drop)).boxed(),
+            },
             _ => {
                 let read = self.read(0);
                 let read = client.read(read);
@@ -71,7 +73,9 @@ impl Worker {
                     _ => Lifetime::Persistent,
                 };
                 let mode = CreateMode { lifetime, sequential: self.rng.chance(1, 4) };
-                Write::Create { path, data: self.data(), acl: self.acl(), mode }
+                // The parents of recipes have no data.
+                let data = self.data().filter(|_| lifetime != Lifetime::Container || self.rng.chance(1, 2));
+                Write::Create { path, data, acl: self.acl(), mode }
             }
             5 | 6 => Write::SetData { path, data: self.data(), expected: self.expected() },
             7 => Write::Delete { path, expected: self.expected() },
