@@ -11,6 +11,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::{error::Error, iter, path::PathBuf, sync::Arc};
 
 use async_trait::async_trait;
+use bytes::Bytes;
 use futures::executor::{ThreadPool, block_on};
 use futures::{future::join, lock::Mutex};
 use quorate::client::{Client, ClientOptions};
@@ -56,6 +57,17 @@ impl Journal {
         open.sync_data().map_err(io)?;
         *file = Some(open);
         Ok(())
+    }
+
+    /// Saves a record in a file of its own, so that it can show that the journal has lost its end.
+    fn save_beside(&self, extension: &str, record: &Bytes) -> Result<(), StorageError> {
+        std::fs::write(self.path.with_extension(extension), codec::encode_frame(record).map_err(io)?)
+            .map_err(io)
+    }
+
+    /// Returns `None` if the file is missing or incomplete.
+    fn read_beside(&self, extension: &str) -> Option<Bytes> {
+        codec::decode_frame(&std::fs::read(self.path.with_extension(extension)).ok()?).ok()
     }
 }
 
@@ -116,6 +128,15 @@ impl Storage for Journal {
 
     async fn read_snapshot(&self, at: Zxid, from: u64, limit: usize) -> Result<SnapshotChunk, StorageError> {
         self.memory.read_snapshot(at, from, limit).await
+    }
+
+    async fn save_acknowledged(&self, record: Bytes) -> Result<(), StorageError> {
+        let _in_order = self.file.lock().await;
+        self.save_beside("acknowledged", &record)
+    }
+
+    async fn acknowledged(&self) -> Option<Bytes> {
+        self.read_beside("acknowledged")
     }
 }
 

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use async_trait::async_trait;
+use bytes::Bytes;
 
 use super::{MemoryStorage, Storage, StorageError};
 use crate::types::{LogEntry, Recovered, SnapshotChunk, WriteBatch, Zxid};
@@ -59,5 +60,17 @@ impl Storage for FaultyStorage {
         limit: usize,
     ) -> Result<SnapshotChunk, StorageError> {
         self.store.read_snapshot(at, offset, limit).await
+    }
+
+    async fn save_acknowledged(&self, record: Bytes) -> Result<(), StorageError> {
+        self.store.save_acknowledged(record).await
+    }
+
+    async fn acknowledged(&self) -> Option<Bytes> {
+        self.store.acknowledged().await
+    }
+
+    fn wrapped(&self) -> Option<&dyn Storage> {
+        Some(&self.store)
     }
 }

@@ -24,7 +24,7 @@ macro_rules! cases {
 mod fault_cases;
 mod log_cases;
 mod long_log_cases;
-mod optional_cases;
+mod other_cases;
 mod snapshot_cases;
 mod steps;
 #[cfg(test)]
@@ -82,7 +82,7 @@ pub async fn run(fresh: &(dyn Fn() -> Box<dyn Harness> + Sync)) -> Vec<Outcome> 
         long_log_cases::CASES,
         snapshot_cases::CASES,
         fault_cases::CASES,
-        optional_cases::CASES,
+        other_cases::CASES,
     ];
     for &Case { name, rule, run } in &all.concat() {
         let harness = fresh();

@@ -33,6 +33,7 @@ enum Bug {
     LossNeverEnds,
     ContinuesAfterError,
     InventsAcknowledgements,
+    ForgetsAcknowledgements,
 }
 
 #[derive(Clone)]
@@ -181,7 +182,7 @@ impl Storage for Journal {
     }
 
     async fn acknowledged(&self) -> Option<Bytes> {
-        self.disk.lock().acknowledged.clone()
+        self.disk.lock().acknowledged.clone().filter(|_| self.bug != Some(Bug::ForgetsAcknowledgements))
     }
 }
 

@@ -196,7 +196,7 @@ impl File for UnreadableFile {
     }
 }
 
-/// A custom storage with a fault. Like many, it keeps no record of acknowledgements.
+/// A custom storage with a fault. It also keeps no record of acknowledgements.
 struct WrongStorage(FileStorage, Fault);
 
 #[async_trait]
@@ -241,5 +241,13 @@ impl Storage for WrongStorage {
         limit: usize,
     ) -> Result<SnapshotChunk, StorageError> {
         self.0.read_snapshot(at, offset, limit).await
+    }
+
+    async fn save_acknowledged(&self, _: bytes::Bytes) -> Result<(), StorageError> {
+        Ok(())
+    }
+
+    async fn acknowledged(&self) -> Option<bytes::Bytes> {
+        None
     }
 }

@@ -74,11 +74,7 @@ impl Storage for SlowStorage {
         self.inner.acknowledged().await
     }
 
-    async fn skipped(&self) -> Result<Vec<Zxid>, StorageError> {
-        self.inner.skipped().await
-    }
-
-    async fn close(&self) {
-        self.inner.close().await;
+    fn wrapped(&self) -> Option<&dyn Storage> {
+        Some(&*self.inner)
     }
 }

@@ -1,4 +1,4 @@
-//! The methods that have a default implementation.
+//! The methods beside the log and the snapshots.
 
 use bytes::Bytes;
 use futures::FutureExt as _;
@@ -23,8 +23,12 @@ async fn only_saved_acknowledgements_are_returned(harness: &dyn Harness) -> Case
     }
     let storage = restart(harness, storage).await;
     expect_eq("the log", &recover(&*storage).await?.log, &entries(1, 1..=2))?;
-    let found = storage.acknowledged().await.ok_or(Finding::Skipped("the storage has kept none"))?;
-    expect_eq("whether the record is one that was saved", &records.contains(&found), &true)
+    let found = storage.acknowledged().await;
+    expect_eq(
+        "whether a record that was saved has outlasted the restart",
+        &found.is_some_and(|it| records.contains(&it)),
+        &true,
+    )
 }
 
 async fn a_new_store_has_room_and_skips_nothing(harness: &dyn Harness) -> CaseResult {
