@@ -120,8 +120,16 @@ pub(crate) fn panic_message(panic: &(dyn Any + Send)) -> &str {
     message.unwrap_or("no message")
 }
 
-pub(super) fn decode_state<M: Machine>(bytes: &[u8]) -> Result<Box<dyn Instance>, Failure> {
-    Ok(Box::new(guarded(|| encoding::decode::<M>(bytes))??))
+/// Decodes the state in a snapshot, which another build may have saved. Fails if that would drop any data.
+pub(super) fn decode_snapshot<M: Machine>(bytes: &[u8]) -> Result<Box<dyn Instance>, Failure> {
+    let state = guarded(|| encoding::decode::<M>(bytes))??;
+    // A `Serialize` that panics is reported at the next snapshot.
+    match guarded(|| encoding::lost_name(&state, bytes)) {
+        Ok(Some(name)) => Err(format!(
+            "the snapshot has data in `{name}`, which this build would drop. Keep that field in the type"
+        )),
+        _ => Ok(Box::new(state)),
+    }
 }
 
 /// Decodes a client's command. Returns `None` if it is not wholly one of this machine.
@@ -205,7 +213,7 @@ impl<M: Machine> Instance for M {
     }
 
     fn decode(&self, bytes: &[u8]) -> Result<Box<dyn Instance>, Failure> {
-        decode_state::<M>(bytes)
+        Ok(Box::new(guarded(|| encoding::decode::<M>(bytes))??))
     }
 
     fn hashes(&self) -> Result<Hashes, Failure> {

@@ -28,7 +28,7 @@ use serde::de::DeserializeOwned;
 use survey::{Survey, Unsurveyed};
 
 pub(super) use stack::on_large_stack;
-pub(super) use whole::decode_whole;
+pub(super) use whole::{decode_whole, lost_name};
 
 pub(crate) use fields::FieldHashes;
 

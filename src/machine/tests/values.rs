@@ -1,13 +1,13 @@
 //! Random values from all of serde's data model.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 use std::net::IpAddr;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::codec;
-use crate::machine::encoding::{decode, decode_whole, encode_request};
+use crate::machine::encoding::{decode, decode_whole, encode_request, lost_name};
 use crate::machine::{Context, Encoding, Installed, Machine, Machines, Restoring, Rules, TaskResult};
 use crate::types::{SeededRng, SessionId, WallTime, Zxid};
 
@@ -233,4 +233,26 @@ fn each_value_comes_back_equal_or_is_refused_only_if_serde_cannot_read_it() {
         );
     }
     assert!(forms.len() == 3 && forms.values().all(|count| *count > 200), "{forms:?}");
+}
+
+#[test]
+fn snapshot_may_lose_only_fields_without_data() {
+    #[derive(Serialize, Deserialize)]
+    struct Known {
+        names: HashMap<String, u32>,
+    }
+
+    let lost = |more: serde_json::Value| {
+        let saved = serde_json::json!({"names": {"a": 1, "b": 0, "c": 3}, "more": more});
+        let bytes = rmp_serde::to_vec_named(&saved).unwrap();
+        lost_name(&decode::<Known>(&bytes).unwrap(), &bytes)
+    };
+    for empty in ["null", "false", "0", "0.0", r#""""#, "[]", "{}", r#"{"count": 0, "inner": {"list": []}}"#]
+    {
+        assert_eq!(lost(empty.parse().unwrap()), None, "{empty}");
+    }
+    for filled in ["true", "1", "-1", "0.5", r#""x""#, "[0]", r#"{"count": 0, "inner": {"list": [1]}}"#] {
+        assert!(lost(filled.parse().unwrap()).is_some(), "{filled}");
+    }
+    assert_eq!(lost(7.into()).as_deref(), Some("more"));
 }
