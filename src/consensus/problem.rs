@@ -65,8 +65,8 @@ pub enum EnsembleProblem {
     /// The servers have different states, and no quorum agrees. They continue, but take no snapshots. Only the leader reports this.
     #[error(
         "the servers' states diverged at or before {zxid}, and no quorum agrees on one state. Start any servers that are down. If a \
-         state machine is not deterministic, fix it. Then restart the servers one at a time, so that each rebuilds its state from \
-         disk"
+         state machine is not deterministic, fix it. Then stop all servers, delete the file `last-stop` on each if it exists, and \
+         start them, so that each rebuilds its state from disk"
     )]
     #[non_exhaustive]
     StatesDiffer {

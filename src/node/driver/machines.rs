@@ -65,7 +65,7 @@ impl Driver {
             (false, true) => tracing::warn!(
                 %server,
                 "this server is accepting clients although its state machines have not been verified, because the comparison took \
-                 over a minute or no quorum agreed. It will be compared again, and will stop if its state has diverged"
+                 over a minute. It will be compared again, and will stop if its state has diverged"
             ),
             (true, false) => {
                 tracing::info!(%server, "this server's state machines have now been compared with a quorum's")

@@ -45,7 +45,10 @@ impl Round {
         {
             return Outcome::Agreed(verdict);
         }
-        if self.summaries.len() == self.asked.len() { Outcome::Split } else { Outcome::Pending }
+        if self.summaries.len() < self.asked.len() {
+            return Outcome::Pending;
+        }
+        self.find_common_part(quorum).map_or(Outcome::Split, Outcome::Agreed)
     }
 
     pub(super) fn is_full(&self) -> bool {
@@ -63,6 +66,16 @@ impl Round {
 
     pub(super) fn has_differences(&self) -> bool {
         self.summaries.values().any(|one| self.summaries.values().any(|other| one.differs_from(other)))
+    }
+
+    /// Returns the summary of the oldest build, if the states differ only in the fields of a pending version. Halfway through a rollout,
+    /// neither build may be a quorum.
+    fn find_common_part(&self, quorum: &Quorum) -> Option<&Summary> {
+        let all = || self.summaries.values();
+        let are_confirmed =
+            all().all(|one| all().all(|other| one.is_confirmed_by(other) && !one.diverges_from(other)));
+        let oldest = all().min_by_key(|summary| summary.sum_of_newest_versions());
+        oldest.filter(|_| are_confirmed && self.is_full() && self.has_quorum(quorum, |_| true))
     }
 
     /// Returns the most detailed summary with which a quorum agrees. Among equals, it has the most common order of the lists.

@@ -56,6 +56,11 @@ pub(crate) enum NotServing {
     FarBehind,
     #[error("this server is waiting for its state machines to be verified against a quorum")]
     ComparesMachines,
+    #[error(
+        "the state machines of the running servers differ, and no quorum agrees on one state, so this server cannot verify its own. \
+         Start the voters that are down. If this server runs a new build, roll it back"
+    )]
+    StateDisputed,
 }
 
 /// What a server has learned in its attempts to lead or to join a leader.
@@ -130,7 +135,7 @@ impl NotServing {
             Self::Elected | Self::Joining(_) => "synchronising",
             Self::LargeFramesLost(_) => "large_frames_lost",
             Self::FarBehind => "far_behind",
-            Self::ComparesMachines => "comparing_machines",
+            Self::ComparesMachines | Self::StateDisputed => "comparing_machines",
         }
     }
 
@@ -142,7 +147,8 @@ impl NotServing {
             | Self::MayHaveLostData { .. }
             | Self::VotersLostWrites { .. }
             | Self::AttemptsFail
-            | Self::FarBehind => Some(EnsembleProblem::NotServing { reason: self.to_string() }),
+            | Self::FarBehind
+            | Self::StateDisputed => Some(EnsembleProblem::NotServing { reason: self.to_string() }),
             // These have problems of their own.
             Self::OtherData(..) | Self::AwaitsDisk | Self::LargeFramesLost(_) => None,
             // These take long with a large state, and need no operator. If attempts keep failing, the reason is a different one.

@@ -117,15 +117,17 @@ fn observer_that_got_no_result_is_asked_again_when_a_voter_returns() {
     for has_election in [false, true] {
         let mut cluster = fleet(with::<Large>, 3);
         cluster.stop(sid(2));
-        roll(&mut cluster, 1, with::<Careless>);
-        roll(&mut cluster, 4, with::<Careless>);
+        for server in [1, 4] {
+            restart(&mut cluster, server, with::<Careless>);
+            cluster.run_for(Duration::from_secs(5));
+        }
         if has_election {
             cluster.isolate(sid(1));
             cluster.run_for(Duration::from_secs(3));
             cluster.heal();
-            cluster.await_serving();
-            cluster.run_for(Duration::from_secs(1));
+            cluster.run_for(Duration::from_secs(5));
         }
+        assert!([1, 4].iter().all(|server| !cluster.peer(sid(*server)).accepts_clients()));
         cluster.may_halt = Some(sid(4));
         cluster.may_all_halt = true;
         cluster.start(sid(2));
