@@ -138,6 +138,14 @@ impl Storage for Journal {
     async fn acknowledged(&self) -> Option<Bytes> {
         self.read_beside("acknowledged")
     }
+
+    async fn save_last_stop(&self, record: Bytes) -> Result<(), StorageError> {
+        self.save_beside("last-stop", &record)
+    }
+
+    async fn last_stop(&self) -> Option<Bytes> {
+        self.read_beside("last-stop")
+    }
 }
 
 /// Starts a single server on the journal at `path`, creates a node, lists all nodes, and stops the server.

@@ -153,6 +153,13 @@ impl Protocol {
         self.begin_election(now);
     }
 
+    /// Keeps a server that has only just started from voting, until a leader has synchronised it.
+    pub(crate) fn withhold_vote(&mut self, now: Time) {
+        self.zab.suspect_loss();
+        self.wants_election = true;
+        self.begin_election(now);
+    }
+
     /// Replaces the members. A leader also synchronises `guests`, which take no part in elections.
     pub(crate) fn set_members(&mut self, members: BTreeSet<ServerId>, guests: &[ServerId]) {
         self.election.set_peers(members.iter().copied());

@@ -68,6 +68,22 @@ pub enum MachineError {
         /// The zxid of the compared states.
         zxid: Zxid,
     },
+    /// The log gives a different state with this build than the server had when it last stopped cleanly.
+    #[error(
+        "replaying the log up to {zxid} gives the state machines {names:?} a different state than they had when this server stopped. \
+         Nothing was changed. If this build changes what a command does, roll it back, or raise `VERSION` and keep the old behaviour \
+         for older commands. If the previous build was at fault, the server recovers once a quorum of other servers is running. To \
+         accept the replayed state instead, stop all servers, and on each delete the file `last-stop` (here in {location})"
+    )]
+    #[non_exhaustive]
+    ReplayDiffers {
+        /// The names of the machines.
+        names: Vec<String>,
+        /// The last transaction that was applied before the stop.
+        zxid: Zxid,
+        /// Where the storage is.
+        location: String,
+    },
     /// The simulator has run a call on several copies of the state, with different results.
     #[error("the machine {name:?} is not deterministic at {zxid}, on {input}. Likely cause: {cause}")]
     #[non_exhaustive]

@@ -16,6 +16,7 @@
 // | `fingerprint`, `history` | hashes of values, and of all replies |
 // | `task`, `snapshot` | copies that are encoded or converted outside the step, and their place in a snapshot |
 // | `second_copy` | copies that follow the machines, so that a snapshot needs no clone |
+// | `last_stop` | the hashes that a clean stop records, and that the next start must reach again |
 // | `audit` | the simulator's search for what is not deterministic |
 
 mod audit;
@@ -25,6 +26,7 @@ mod fingerprint;
 mod history;
 mod installed;
 mod instance;
+mod last_stop;
 mod program;
 mod registry;
 mod second_copy;
@@ -44,6 +46,7 @@ pub(crate) use installed::{Installed, MachineDigest, QueryTime};
 #[allow(unused_imports, reason = "services are an optional feature")]
 pub(crate) use instance::panic_message;
 pub(crate) use instance::{Decoded, Rules};
+pub(crate) use last_stop::LastStop;
 pub(crate) use program::{Offer, Program, Step};
 pub(crate) use second_copy::Copies;
 pub(crate) use snapshot::{Restoring, Unrestorable, empty_section};

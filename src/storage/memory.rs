@@ -24,6 +24,7 @@ struct Store {
     log: VecDeque<LogEntry>,
     snapshots: BTreeMap<u64, Vec<u8>>,
     acknowledged: Option<Bytes>,
+    last_stop: Option<Bytes>,
 }
 
 impl MemoryStorage {
@@ -91,6 +92,15 @@ impl Storage for MemoryStorage {
 
     async fn acknowledged(&self) -> Option<Bytes> {
         self.store.lock().acknowledged.clone()
+    }
+
+    async fn save_last_stop(&self, record: Bytes) -> Result<(), StorageError> {
+        self.store.lock().last_stop = Some(record);
+        Ok(())
+    }
+
+    async fn last_stop(&self) -> Option<Bytes> {
+        self.store.lock().last_stop.clone()
     }
 }
 

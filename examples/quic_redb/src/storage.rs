@@ -125,17 +125,19 @@ impl Storage for RedbStorage {
     }
 
     async fn save_acknowledged(&self, record: Bytes) -> Result<(), StorageError> {
-        let save = move |store: &Store| -> Result<()> {
-            let mut transaction = store.database.begin_write()?;
-            transaction.set_durability(Durability::None)?;
-            transaction.open_table(VALUES)?.insert("acknowledged", &*record)?;
-            Ok(transaction.commit()?)
-        };
-        self.with(move |store| Ok(save(store).map_err(failed)?)).await
+        self.with(move |store| Ok(store.save_hint("acknowledged", &record).map_err(failed)?)).await
     }
 
     async fn acknowledged(&self) -> Option<Bytes> {
         self.with(|store| store.value("acknowledged")).await.ok()?
+    }
+
+    async fn save_last_stop(&self, record: Bytes) -> Result<(), StorageError> {
+        self.with(move |store| Ok(store.save_hint("last-stop", &record).map_err(failed)?)).await
+    }
+
+    async fn last_stop(&self) -> Option<Bytes> {
+        self.with(|store| store.value("last-stop")).await.ok()?
     }
 
     async fn close(&self) {
@@ -145,6 +147,14 @@ impl Storage for RedbStorage {
 }
 
 impl Store {
+    /// Stores a record that need not be durable before the next commit, or before the database is closed.
+    fn save_hint(&self, key: &str, record: &[u8]) -> Result<()> {
+        let mut transaction = self.database.begin_write()?;
+        transaction.set_durability(Durability::None)?;
+        transaction.open_table(VALUES)?.insert(key, record)?;
+        Ok(transaction.commit()?)
+    }
+
     /// Carries out the edits and stores the catalog, all or nothing. Each chunk is synced too, so that no write has to wait for a
     /// whole snapshot.
     fn commit(&self, edits: Edits) -> Result<()> {

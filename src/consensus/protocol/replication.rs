@@ -90,6 +90,10 @@ impl Protocol {
         self.zab.reset_learner(learner, reason);
     }
 
+    pub(crate) fn skip_deliveries(&mut self, through: Zxid) {
+        self.zab.skip_deliveries(through);
+    }
+
     #[inline]
     pub(crate) fn set_feature_level(&mut self, level: u16) {
         self.zab.set_feature_level(level);

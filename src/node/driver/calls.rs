@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures::StreamExt as _;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
@@ -32,6 +33,7 @@ pub(super) type CallResult = Result<Completion, StorageError>;
 pub(super) enum Completion {
     Task(StorageDone),
     Machines(MachineTaskDone),
+    StopRecord(Bytes),
     Done,
 }
 

@@ -5,11 +5,12 @@ use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures::channel::oneshot;
 use parking_lot::Mutex;
 
 use super::{Completion, Driver};
-use crate::machine::{MachineStatus, MachineTask, MachineTaskDone, Machines, QueryTime};
+use crate::machine::{MachineStatus, MachineTask, Machines, QueryTime};
 use crate::types::{Now, Time};
 
 /// How long a task takes in a simulator, by default.
@@ -35,21 +36,44 @@ impl Driver {
         {
             any = true;
             let machines = &self.shared.config.peer.machines;
-            let is_simulated = machines.is_simulated || self.clock.is_virtual();
-            let pause =
-                is_simulated.then(|| self.clock.sleep_until(now.time + simulated_time(machines, &task)));
+            let pause = self
+                .simulates_machines()
+                .then(|| self.clock.sleep_until(now.time + simulated_time(machines, &task)));
             self.calls.start_without_timeout(async move {
                 let done = match pause {
                     Some(pause) => {
                         pause.await;
                         Some(task.run())
                     }
-                    None => run_on_thread(task).await,
+                    None => run_on_thread(|| task.run()).await,
                 };
                 Ok(done.map_or(Completion::Done, Completion::Machines))
             });
         }
         any
+    }
+
+    /// Begins to hash the machines for the record of this stop, if it needs one.
+    pub(super) fn begin_stop_record(&mut self) {
+        let Some(hash) = self.peer.record_stop() else { return };
+        let is_simulated = self.simulates_machines();
+        self.calls.start_without_timeout(async move {
+            let record = if is_simulated { hash() } else { run_on_thread(hash).await.flatten() };
+            Ok(record.map_or(Completion::Done, Completion::StopRecord))
+        });
+    }
+
+    pub(super) fn save_stop_record(&mut self, now: Now, record: Bytes) {
+        self.call_storage(now, "saving the record of the stop", |storage| async move {
+            if let Err(error) = storage.save_last_stop(record).await {
+                tracing::warn!(%error, "failed to record the state machines at shutdown, so the next start cannot verify its replay");
+            }
+            Ok(Completion::Done)
+        });
+    }
+
+    fn simulates_machines(&self) -> bool {
+        self.shared.config.peer.machines.is_simulated || self.clock.is_virtual()
     }
 
     /// Passes on the times of the queries that clients have answered directly.
@@ -125,9 +149,9 @@ fn simulated_time(machines: &Machines, task: &MachineTask) -> Duration {
 }
 
 /// Runs a task on a new thread, or on this one if there is none to be had.
-async fn run_on_thread(task: MachineTask) -> Option<MachineTaskDone> {
+async fn run_on_thread<T: Send + 'static>(task: impl FnOnce() -> T + Send + 'static) -> Option<T> {
     let (task, (sender, receiver)) = (Arc::new(Mutex::new(Some(task))), oneshot::channel());
-    let run = move || task.lock().take().map(MachineTask::run);
+    let run = move || task.lock().take().map(|task| task());
     let elsewhere = run.clone();
     match thread::Builder::new()
         .name("quorate-machines".to_owned())

@@ -16,7 +16,9 @@ enum Phase {
     Running,
     /// The driver takes no new work, and waits for its calls.
     Draining,
-    /// The peer has stopped, and the storage was asked to close.
+    /// The peer has stopped, and its machines are being recorded.
+    Recording,
+    /// The storage was asked to close.
     Closing,
     /// The storage is closed. Only the transport may still have work.
     Closed,
@@ -26,7 +28,9 @@ enum Phase {
 pub(super) enum Step {
     /// Record the commit position.
     WriteFinalBatch(WriteBatch),
-    /// Stop the peer, and close the storage.
+    /// Stop the peer, and record its machines. That can take long, so a leader hands over first.
+    StopPeer,
+    /// Close the storage.
     Close,
     /// Yield to the executor. The transport ends with the driver, and its tasks must first send the last frames, such as a
     /// leader's hand-over.
@@ -50,6 +54,10 @@ impl Shutdown {
                 Some(Step::WriteFinalBatch(batch))
             }
             (Phase::Draining, _) => {
+                self.phase = Phase::Recording;
+                Some(Step::StopPeer)
+            }
+            (Phase::Recording, _) => {
                 self.phase = Phase::Closing;
                 Some(Step::Close)
             }
@@ -65,7 +73,7 @@ impl Shutdown {
         self.phase != Phase::Running
     }
 
-    /// Returns whether the shutdown has begun, and the storage is still open.
+    /// Returns whether the shutdown has begun, and the peer has not stopped yet.
     pub(super) fn is_draining(&self) -> bool {
         self.phase == Phase::Draining
     }

@@ -131,7 +131,7 @@ impl LocalComparison {
                 open.own = OwnSummary::Known { summary, knows_lists: states.section.is_some() };
             }
         }
-        // Servers that have passed over the same command must not confirm each other, or outvote one that has executed it.
+        // Servers whose states are in doubt for the same reason must not confirm each other, or outvote one that is right.
         if self.startup.unconfirmed_error().is_some() { answer.map(Summary::without_states) } else { answer }
     }
 

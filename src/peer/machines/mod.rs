@@ -6,12 +6,14 @@
 //! | when | the leader | each server |
 //! |---|---|---|
 //! | a server joins | `programs` records which versions its build has | `answers` states them; `startup` waits for a [comparison](super::comparison) |
+//! | a server stops, and starts again | | `last_stop` checks that the log gives the same state |
 //! | a client sends a command | `commands` checks it; `programs` asks the servers with a different build | `answers` says whether the build understands it; `apply` executes it |
 //! | all builds have a new version | `versions` tries the conversion, and proposes it | `answers` reports the trial; `apply` converts the state |
 //! | a snapshot or a full comparison is due | | `tasks` has the machines cloned, and then encoded or hashed |
 
 mod answers;
 mod apply;
+mod last_stop;
 mod startup;
 mod tasks;
 

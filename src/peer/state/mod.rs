@@ -59,6 +59,10 @@ impl StateKeeper {
         self.replay_to.map(|_| core.state.applied)
     }
 
+    pub(super) fn extend_replay(&mut self, through: Zxid) {
+        self.replay_to = self.replay_to.max(Some(through));
+    }
+
     /// Applies a transaction. Its changes are in `changes` afterwards.
     pub(super) fn apply(
         &mut self,

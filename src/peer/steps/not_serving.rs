@@ -1,6 +1,7 @@
 use thiserror::Error;
 
 use crate::election::{MissingVoters, Servers};
+use crate::machine::MachineError;
 use crate::types::ServerId;
 
 use super::super::EnsembleProblem;
@@ -41,6 +42,9 @@ pub(crate) enum NotServing {
     /// There is no leader, and the data of other servers is in the way.
     #[error("{1} ({0})")]
     OtherData(MissingVoters, EnsembleProblem),
+    /// There is no leader, and this server does not vote, because its machines differ from their last stop.
+    #[error("{0}")]
+    ReplayDiffers(MachineError),
     #[error("the server is still loading its data, or its disk is not responding")]
     AwaitsDisk,
     #[error("this server was elected leader, and is synchronising its followers")]
@@ -114,6 +118,7 @@ impl NotServing {
                 | Self::MayHaveLostData { .. }
                 | Self::VotersLostWrites { .. }
                 | Self::OtherData(..)
+                | Self::ReplayDiffers(_)
         )
     }
 
@@ -129,6 +134,7 @@ impl NotServing {
             Self::NoLeader(_)
             | Self::MayHaveLostData { .. }
             | Self::VotersLostWrites { .. }
+            | Self::ReplayDiffers(_)
             | Self::AttemptsFail => "no_leader",
             Self::OtherData(..) => "other_data",
             Self::AwaitsDisk => "disk",
@@ -148,7 +154,8 @@ impl NotServing {
             | Self::VotersLostWrites { .. }
             | Self::AttemptsFail
             | Self::FarBehind
-            | Self::StateDisputed => Some(EnsembleProblem::NotServing { reason: self.to_string() }),
+            | Self::StateDisputed
+            | Self::ReplayDiffers(_) => Some(EnsembleProblem::NotServing { reason: self.to_string() }),
             // These have problems of their own.
             Self::OtherData(..) | Self::AwaitsDisk | Self::LargeFramesLost(_) => None,
             // These take long with a large state, and need no operator. If attempts keep failing, the reason is a different one.

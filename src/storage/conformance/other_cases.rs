@@ -9,6 +9,7 @@ use crate::types::LogOp;
 
 cases![
     only_saved_acknowledgements_are_returned: "`acknowledged`",
+    the_record_of_a_stop_outlasts_a_restart: "`last_stop`",
     a_new_store_has_room_and_skips_nothing: "`is_full` and `skipped`",
     freeing_space_keeps_what_a_restart_needs: "`free_space`",
 ];
@@ -29,6 +30,19 @@ async fn only_saved_acknowledgements_are_returned(harness: &dyn Harness) -> Case
         &found.is_some_and(|it| records.contains(&it)),
         &true,
     )
+}
+
+async fn the_record_of_a_stop_outlasts_a_restart(harness: &dyn Harness) -> CaseResult {
+    let storage = open_and_recover(harness).await?;
+    let records = [50_000, 10].map(|len| Bytes::from(vec![len as u8; len]));
+    for record in &records {
+        storage.save_last_stop(record.clone()).await?;
+    }
+    let storage = restart(harness, storage).await;
+    recover(&*storage).await?;
+    let advice = "implement `save_last_stop` and `last_stop`, or a changed state machine can go unnoticed";
+    let found = storage.last_stop().await.ok_or(Finding::Skipped(advice))?;
+    expect_eq("whether the record is one that was saved", &records.contains(&found), &true)
 }
 
 async fn a_new_store_has_room_and_skips_nothing(harness: &dyn Harness) -> CaseResult {

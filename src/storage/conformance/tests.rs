@@ -34,6 +34,7 @@ enum Bug {
     ContinuesAfterError,
     InventsAcknowledgements,
     ForgetsAcknowledgements,
+    InventsLastStop,
 }
 
 #[derive(Clone)]
@@ -50,6 +51,7 @@ struct Disk {
     is_failing: bool,
     has_failed: bool,
     acknowledged: Option<Bytes>,
+    last_stop: Option<Bytes>,
 }
 
 /// A journal that is synced when it is closed, like many databases.
@@ -183,6 +185,16 @@ impl Storage for Journal {
 
     async fn acknowledged(&self) -> Option<Bytes> {
         self.disk.lock().acknowledged.clone().filter(|_| self.bug != Some(Bug::ForgetsAcknowledgements))
+    }
+
+    async fn save_last_stop(&self, record: Bytes) -> Result<(), StorageError> {
+        let cut = usize::from(self.bug == Some(Bug::InventsLastStop));
+        self.disk.lock().last_stop = Some(record.slice(cut..));
+        Ok(())
+    }
+
+    async fn last_stop(&self) -> Option<Bytes> {
+        self.disk.lock().last_stop.clone()
     }
 }
 

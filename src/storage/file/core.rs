@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
 
-use super::acknowledged::{ACKNOWLEDGED, AcknowledgedFile};
+use super::hints::{ACKNOWLEDGED, HintFile, LAST_STOP};
 use super::index::{Index, read_ranges};
 use super::log::Log;
 use super::record::MAX_PAYLOAD;
@@ -44,7 +44,8 @@ pub(super) struct Core {
     truncation: RwLock<()>,
     index: Mutex<Option<Arc<Mutex<Index>>>>,
     failed: Mutex<Option<String>>,
-    acknowledged: AcknowledgedFile,
+    acknowledged: HintFile,
+    last_stop: HintFile,
     _lock: Box<dyn DirLock>,
 }
 
@@ -72,7 +73,8 @@ impl Core {
             truncation: RwLock::new(()),
             index: Mutex::new(None),
             failed: Mutex::new(None),
-            acknowledged: AcknowledgedFile::default(),
+            acknowledged: HintFile::new(ACKNOWLEDGED),
+            last_stop: HintFile::new(LAST_STOP),
             _lock: lock,
         })
     }
@@ -137,12 +139,20 @@ impl Core {
 
     pub(super) fn save_acknowledged(&self, record: &Bytes) -> Result<(), StorageError> {
         self.check()?;
-        let to_error = io_error(|| format!("writing {}", self.fs.display(ACKNOWLEDGED)));
-        self.acknowledged.save(&*self.fs, record).map_err(to_error)
+        self.acknowledged.save(&*self.fs, record)
     }
 
     pub(super) fn acknowledged(&self) -> Option<Bytes> {
         self.acknowledged.load(&*self.fs)
+    }
+
+    pub(super) fn save_last_stop(&self, record: &Bytes) -> Result<(), StorageError> {
+        self.check()?;
+        self.last_stop.save(&*self.fs, record)
+    }
+
+    pub(super) fn last_stop(&self) -> Option<Bytes> {
+        self.last_stop.load(&*self.fs)
     }
 
     /// Returns whether a file that the next start needs is gone or replaced.

@@ -9,6 +9,7 @@
 //! | `conflict` | explains why this history contradicts that of the quorum; the storage cannot be recovered until a person removes this file |
 //! | `removed-<zxid>-<zxid>` | entries that were removed from the log because a leader did not have them; the last eight files are kept |
 //! | `acknowledged` | how far each voter has acknowledged; shows that the end of the log is lost, but may be missing |
+//! | `last-stop` | the hashes of the host's machines at the last clean stop; only with machines, and may be missing |
 //! | `skipped` | the transactions that an operator has kept from the host's machines; usually missing |
 //! | `snapshot.new`, `control.new`, `skipped.new` | unfinished files |
 //! | `*.format-1` | the files of 0.1.0, kept after their conversion and no longer read |
@@ -22,10 +23,10 @@
 //! storage does not cache their contents. On Linux, logs and snapshots are evicted from the page cache soon after they
 //! are written.
 
-mod acknowledged;
 mod control;
 mod core;
 mod format_1;
+mod hints;
 mod index;
 mod log;
 mod missing;
@@ -276,6 +277,14 @@ impl Storage for FileStorage {
 
     async fn acknowledged(&self) -> Option<Bytes> {
         self.run(Worker::Reads, |core| Ok(core.acknowledged())).await.ok()?
+    }
+
+    async fn save_last_stop(&self, record: Bytes) -> Result<(), StorageError> {
+        self.run(Worker::Snapshots, move |core| core.save_last_stop(&record)).await
+    }
+
+    async fn last_stop(&self) -> Option<Bytes> {
+        self.run(Worker::Reads, |core| Ok(core.last_stop())).await.ok()?
     }
 
     async fn skipped(&self) -> Result<Vec<Zxid>, StorageError> {

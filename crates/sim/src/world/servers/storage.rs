@@ -195,6 +195,18 @@ impl Storage for SimStorage {
         self.inner.acknowledged().await
     }
 
+    async fn save_last_stop(&self, record: Bytes) -> Result<(), StorageError> {
+        let saved = self.trace_result("save_stop", self.inner.save_last_stop(record).await);
+        if self.disk.is_stopped() {
+            (self.lose_power)();
+        }
+        saved
+    }
+
+    async fn last_stop(&self) -> Option<Bytes> {
+        self.inner.last_stop().await
+    }
+
     async fn skipped(&self) -> Result<Vec<Zxid>, StorageError> {
         self.inner.skipped().await
     }
