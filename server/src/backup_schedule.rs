@@ -10,7 +10,8 @@ use jiff::Timestamp;
 use jiff::civil::DateTime;
 use jiff::tz::Offset;
 use quorate::Node;
-use quorate::backup::BackupError;
+use quorate::backup::{BackupError, keep_unless_superseded};
+use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
 use crate::config::BackupSettings;
@@ -71,9 +72,16 @@ async fn save_if_due(
     {
         return Ok(rest);
     }
-    let file = files.next(now);
+    let (file, previous) = (files.next(now), files.list("backup", now).pop());
     let facts = node.backup().await?.save(&file).await?;
     tracing::info!("saved a backup to {}: {}", file.display(), describe_backup(&facts));
+    // After a loss of data, the last backup before it must not be rotated out.
+    if let Some((_, previous)) = previous {
+        let kept = spawn_blocking(move || keep_unless_superseded(&previous, &file)).await;
+        // Without a result, the process is exiting.
+        let Ok(kept) = kept else { return Ok(settings.interval) };
+        kept?;
+    }
     files.remove_all_but(settings.kept, now);
     Ok(settings.interval)
 }

@@ -13,7 +13,6 @@ use super::BackupError;
 
 use crate::node::{Clock, SystemClock, entropy};
 use crate::storage::fs::{File, FileSystem, OsFileSystem};
-use crate::types::WallTime;
 
 /// Opens a directory. A missing one is not created: its disk may not be mounted.
 pub(super) fn directory(path: &Path) -> io::Result<Arc<dyn FileSystem>> {
@@ -57,13 +56,17 @@ pub(super) fn random() -> io::Result<[u8; 32]> {
     entropy()
 }
 
-/// Returns the time of day.
-pub(super) fn now() -> io::Result<WallTime> {
+pub(super) fn clock() -> io::Result<Arc<dyn Clock>> {
     #[cfg(feature = "tokio-no-provider")]
     if let Some(host) = crate::platform::simulated() {
-        return Ok(host.clock()?.now().wall);
+        return host.clock();
     }
-    Ok(SystemClock::new()?.now().wall)
+    Ok(Arc::new(SystemClock::new()?))
+}
+
+/// Returns whether `path` is something that a rename must not replace, such as a pipe, a device or a symbolic link.
+pub(super) fn is_special(path: &Path) -> bool {
+    !is_simulated() && fs::symlink_metadata(path).is_ok_and(|found| !found.is_file())
 }
 
 /// The thread that waits for the disk.

@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::record::RecordReader;
+use super::superseding::Contents;
 use super::{BackupError, BackupFacts, disk};
 
 use crate::storage::fs::{File, FileSystem};
@@ -37,10 +38,15 @@ impl BackupFile {
     ///
     /// # Errors
     ///
-    /// Returns an error if the file cannot be created.
+    /// Returns an error if the file cannot be created, or `path` is not a regular file.
     pub fn create(path: impl Into<PathBuf>) -> Result<Self, BackupError> {
         let path = path.into();
         let to_error = BackupError::io(|| format!("creating {}", path.display()));
+        if disk::is_special(&path) {
+            return Err(to_error(io::Error::other(
+                "it exists and is not a regular file; choose a different name",
+            )));
+        }
         let (dir, name) = disk::split(&path).map_err(&to_error)?;
         let (dir, name) = (disk::directory(dir).map_err(&to_error)?, name.to_owned());
         for other in dir.list().map_err(&to_error)?.iter().filter(|other| is_part_of(other, &name)) {
@@ -74,19 +80,19 @@ impl BackupFile {
     }
 
     /// Makes the file durable, reads it back to verify it, and renames it to its final name. An older file of this name
-    /// is replaced.
+    /// is replaced only if the new backup has all its history. Otherwise it is renamed, and its new name is returned too.
     ///
     /// # Errors
     ///
-    /// Returns an error if the backup is incomplete or damaged, or the file cannot be written. An older file of this name
-    /// is unchanged, unless only the final directory sync failed. In that case the new backup has replaced the older file,
-    /// but a power cut may undo the replacement.
-    pub fn finish(self) -> Result<BackupFacts, BackupError> {
+    /// Returns an error if the backup is incomplete or damaged, or the file cannot be written. The data of an older file is
+    /// never lost.
+    pub fn finish(self) -> Result<(BackupFacts, Option<PathBuf>), BackupError> {
         self.file.sync_data().map_err(self.to_error())?;
-        let facts = read_to_end(RecordReader::new(BufReader::new(ReadBack { file: &*self.file, at: 0 }))?)?;
+        let new = Contents::read(RecordReader::new(BufReader::new(ReadBack { file: &*self.file, at: 0 }))?)?;
+        let kept = new.set_aside(&self.path)?;
         self.dir.rename(&self.part, &self.name).map_err(self.to_error())?;
         self.dir.sync_dir().map_err(self.to_error())?;
-        Ok(facts)
+        Ok((new.facts, kept))
     }
 
     fn to_error(&self) -> impl Fn(io::Error) -> BackupError {

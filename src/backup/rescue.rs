@@ -26,6 +26,8 @@ pub struct Rescued {
     /// The damage that the directory has, if any. Then the backup has only the data before the damage, and another survivor may
     /// have more.
     pub damage: Option<String>,
+    /// The new name of the file that was there before, if it was kept because it may have data that this backup lacks.
+    pub kept: Option<PathBuf>,
 }
 
 /// Saves everything that a replica has in `dir` as a backup in `file`. Use this when the ensemble has lost its majority for good.
@@ -105,8 +107,8 @@ async fn save(
         backup = add(backup, Record::Part(part)).await?;
     }
     let backup = add(backup, Record::End).await?;
-    let facts = disk::off_the_executor(async move { backup.finish() }).await?;
-    Ok(Rescued { facts, damage: damage_of(found).map(str::to_owned) })
+    let (facts, kept) = disk::off_the_executor(async move { backup.finish() }).await?;
+    Ok(Rescued { facts, damage: damage_of(found).map(str::to_owned), kept })
 }
 
 /// Reads a directory without its lock.
@@ -149,7 +151,7 @@ async fn facts(
         ensemble: found.membership.ensemble.unwrap_or(EnsembleId::of_copy(0)),
         epoch: found.current_epoch.max(found.tip().epoch()),
         zxid: found.tip(),
-        started: disk::now().map_err(BackupError::io(|| "reading the clock".to_owned()))?,
+        started: disk::clock().map_err(BackupError::io(|| "reading the clock".to_owned()))?.now().wall,
         znodes: 0,
         sessions: 0,
         feature_level,

@@ -64,13 +64,15 @@ impl Backup {
     }
 
     /// Saves the backup to a file that only its owner may read. A dedicated thread writes the file under a temporary
-    /// name, and reads it back to verify it. Only then does the file get its final name, replacing any older file of
-    /// that name.
+    /// name, and reads it back to verify it. Only then does the file get its final name.
+    ///
+    /// An older file of that name is replaced only if it is a backup of the same ensemble, and the new one has all its history. Any
+    /// other, such as the last backup before a loss of data, is renamed to `FILE.before-TIME`, with a warning in the log.
     ///
     /// # Errors
     ///
-    /// Returns an error if the server cannot supply the data, or if the file cannot be written or verified. An older file
-    /// of this name is unchanged, unless only the final sync of the directory failed.
+    /// Returns an error if the server cannot supply the data, or if the file cannot be written or verified, or if the name
+    /// is that of a pipe, a device or a symbolic link. The data of an older file is never lost.
     pub async fn save(self, file: impl Into<PathBuf>) -> Result<BackupFacts, BackupError> {
         self.thread.run(self.write_to(file.into())).await
     }
@@ -80,7 +82,7 @@ impl Backup {
         while let Some(bytes) = self.next().await {
             file.write(&bytes?)?;
         }
-        file.finish()
+        Ok(file.finish()?.0)
     }
 }
 

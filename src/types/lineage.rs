@@ -93,6 +93,11 @@ impl Lineage {
         self.ends.back().map_or(Zxid::ZERO, |end| end.zxid)
     }
 
+    /// Returns the last entry, if there is one.
+    pub(crate) fn last(&self) -> Option<EntryId> {
+        self.ends.back().copied()
+    }
+
     /// Returns whether `entry` may directly follow the last entry of the history.
     #[must_use]
     pub(crate) fn is_followed_by(&self, entry: EntryId) -> bool {

@@ -26,7 +26,8 @@ pub struct BackupOptions {
     /// The configuration file of the running server, or the address of an embedded one
     #[arg(value_name = "ZOO_CFG")]
     config: PathBuf,
-    /// The file to write, or - for standard output. An existing backup is replaced only when the new backup is complete
+    /// The file to write, or - for standard output. An existing backup is replaced only by a complete one that has all its history,
+    /// and is otherwise kept as FILE.before-TIME
     file: PathBuf,
     #[command(flatten)]
     secret: SecretOptions,
@@ -72,15 +73,27 @@ fn save(options: &BackupOptions) -> Result<BackupFacts, Box<dyn Error>> {
     let mut piece = vec![0; PIECE_LEN];
     loop {
         match response.read(&mut piece)? {
-            0 => return Ok(file.finish()?),
+            0 => {
+                let (facts, kept) = file.finish()?;
+                kept.iter().for_each(|kept| bar.suspend(|| report_kept(kept)));
+                return Ok(facts);
+            }
             len => file.write(piece.get(..len).unwrap_or_default())?,
         }
     }
 }
 
+pub(super) fn report_kept(kept: &Path) {
+    errln!(
+        "The previous backup may have data that the new one lacks, so it was kept as {}. Unless you have restored or reset the ensemble \
+         on purpose, check whether it has lost data.",
+        kept.display()
+    );
+}
+
 /// Returns an error if `file` has content that a backup must not replace.
 pub(super) fn refuse_other_file(file: &Path) -> Result<(), Box<dyn Error>> {
-    let is_filled = file.metadata().is_ok_and(|file| file.len() > 0);
+    let is_filled = file.metadata().is_ok_and(|file| file.is_file() && file.len() > 0);
     if is_filled
         && matches!(check_stream(File::open(file)?.take(PIECE_LEN as u64)), Err(BackupError::Foreign))
     {

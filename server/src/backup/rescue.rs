@@ -6,7 +6,7 @@ use std::process::ExitCode;
 
 use quorate::backup::{self, Rescued};
 
-use super::command::refuse_other_file;
+use super::command::{refuse_other_file, report_kept};
 use crate::console::{errln, outln};
 
 /// The options of `quorate rescue`.
@@ -19,13 +19,14 @@ pub(crate) struct RescueOptions {
 }
 
 pub(crate) async fn rescue(options: &RescueOptions) -> ExitCode {
-    let Rescued { facts, damage, .. } = match save(options).await {
+    let Rescued { facts, damage, kept, .. } = match save(options).await {
         Ok(rescued) => rescued,
         Err(error) => {
             errln!("quorate: nothing was rescued: {error}");
             return ExitCode::FAILURE;
         }
     };
+    kept.iter().for_each(|kept| report_kept(kept));
     let (file, zxid) = (options.file.display(), facts.zxid.as_u64());
     outln!("{file}: saved everything up to zxid {zxid:#x}, in epoch {}.", facts.epoch);
     if let Some(damage) = damage {

@@ -87,9 +87,12 @@ fn file_appears_when_it_is_complete_and_only_its_owner_can_read_it() {
 
     let mut file = BackupFile::create(&path).unwrap();
     whole.chunks(100).for_each(|bytes| file.write(bytes).unwrap());
-    let facts = file.finish().unwrap();
+    let (facts, kept) = file.finish().unwrap();
     assert_eq!(check(&path), Ok(facts));
-    assert_eq!(contents(dir.0.path()), BTreeMap::from([(path.clone(), whole)]));
+    assert_eq!(
+        contents(dir.0.path()),
+        BTreeMap::from([(path.clone(), whole), (kept.unwrap(), b"the backup of yesterday".to_vec())])
+    );
     #[cfg(unix)]
     {
         use std::os::unix::fs::PermissionsExt as _;
@@ -109,7 +112,7 @@ fn overlapping_backups_to_one_file_never_replace_it_by_an_incomplete_one() {
     assert_eq!(fs::read(&path).unwrap(), b"the backup of yesterday");
     second.write(&whole).unwrap();
     second.finish().unwrap();
-    assert_eq!(contents(dir.0.path()), BTreeMap::from([(path, whole)]));
+    assert_eq!(fs::read(&path).unwrap(), whole);
 }
 
 #[test]
@@ -118,4 +121,48 @@ fn missing_directory_is_not_created() {
     let error = BackupFile::create(dir.path("not-mounted/backup")).unwrap_err();
     assert!(matches!(error, BackupError::Io { .. }), "{error}");
     assert!(!dir.path("not-mounted").exists());
+}
+
+#[test]
+fn backup_is_replaced_only_by_one_with_all_its_history() {
+    let (dir, servers) = (TempDir::new(), Servers::new());
+    FileStorage::format(dir.path("1"), &options(1)).unwrap();
+    fs::create_dir(dir.path("backups")).unwrap();
+    // Runs the server in a directory, and returns how many files there are after its backup.
+    let run = |data: &str, writes: usize| {
+        let node = servers
+            .start_with(1, &[1], open(dir.path(data), 1), |config| config.peer.limits.snapshot_every = 20);
+        block_on(async {
+            let client = servers.client(&node);
+            for _ in 0..writes {
+                client.create("/n-", "").sequential().await.unwrap();
+            }
+            node.backup().await.unwrap().save(dir.path("backups/nightly")).await.unwrap();
+            node.stop().await;
+        });
+        contents(&dir.path("backups")).len()
+    };
+    assert_eq!(run("1", 1), 1);
+    fs::create_dir(dir.path("image")).unwrap();
+    for (file, bytes) in contents(&dir.path("1")) {
+        fs::write(dir.path("image").join(file.file_name().unwrap()), bytes).unwrap();
+    }
+    assert_eq!(run("1", 5), 1);
+    let last = fs::read(dir.path("backups/nightly")).unwrap();
+    assert_eq!(run("image", 100), 2, "a rolled-back disk has reached a higher zxid in the same epoch");
+    assert!(contents(&dir.path("backups")).into_values().any(|bytes| bytes == last));
+    assert_eq!(run("image", 100), 2, "the old zxid is now within the snapshot");
+    FileStorage::format(dir.path("empty"), &options(1)).unwrap();
+    assert_eq!(run("empty", 1), 3);
+}
+
+#[cfg(unix)]
+#[test]
+fn file_that_is_not_regular_is_not_replaced() {
+    let dir = TempDir::new();
+    std::os::unix::net::UnixListener::bind(dir.path("socket")).unwrap();
+    std::os::unix::fs::symlink("elsewhere", dir.path("link")).unwrap();
+    for name in ["socket", "link"] {
+        assert!(BackupFile::create(dir.path(name)).unwrap_err().to_string().contains("not a regular file"));
+    }
 }

@@ -130,7 +130,7 @@ fn slow_backup_is_complete_although_the_server_purges_its_log() {
         while let Some(bytes) = backup.next().await {
             file.write(&bytes.unwrap()).unwrap();
         }
-        assert_eq!(file.finish().unwrap(), facts);
+        assert_eq!(file.finish().unwrap().0, facts);
         drop(backup);
         node.stop().await;
 

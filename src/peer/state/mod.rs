@@ -22,7 +22,7 @@ use snapshot_tasks::SnapshotTasks;
 pub(super) use apply_queue::{ApplyQueue, Committed};
 pub(super) use replicated::ApplyOutcome;
 
-pub(crate) use snapshot::level_of_snapshot;
+pub(crate) use snapshot::{level_of_snapshot, lineage_of_snapshot};
 
 pub use builder::{BuildError, NodeCopy, SnapshotChunks, StateBuilder};
 pub use replicated::ReplicatedState;

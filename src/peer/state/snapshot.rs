@@ -54,6 +54,11 @@ pub(crate) fn level_of_snapshot(chunk: &SnapshotChunk) -> Option<u16> {
     level_of_header(chunk.bytes.get(size_of::<u32>()..).filter(|_| chunk.offset == 0)?)
 }
 
+/// Returns the history that led to a snapshot, if these first bytes of it contain its header.
+pub(crate) fn lineage_of_snapshot(mut head: &[u8]) -> Option<Lineage> {
+    Some(codec::decode::<Header>(codec::next_record(&mut head).ok()??).ok()?.lineage)
+}
+
 /// Writes the state at one zxid, chunk by chunk, while later transactions are applied.
 #[derive(Debug)]
 pub(super) struct SnapshotWriter {

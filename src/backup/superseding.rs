@@ -1,0 +1,94 @@
+//! Decides whether a new backup makes an older one dispensable.
+//!
+//! A higher zxid does not show that, because an ensemble that has lost its data soon has one too. The new history must contain the last
+//! entry of the old one.
+
+use std::io::{self, Read};
+use std::path::{Path, PathBuf};
+use std::time::{Duration, SystemTime};
+
+use super::record::RecordReader;
+use super::{BackupError, BackupFacts, disk, file};
+
+use crate::node::StatePart;
+use crate::peer::lineage_of_snapshot;
+use crate::types::{Lineage, LogEntry};
+
+/// How many bytes of a snapshot certainly contain its header.
+const HEAD_LEN: usize = 64 << 10;
+
+/// What a whole, intact backup contains.
+pub(super) struct Contents {
+    pub(super) facts: BackupFacts,
+    lineage: Lineage,
+}
+
+impl Contents {
+    pub(super) fn read(mut records: RecordReader<impl Read>) -> Result<Self, BackupError> {
+        let (mut head, mut lineage) = (Vec::new(), Lineage::default());
+        while let Some(part) = records.next()? {
+            match part {
+                StatePart::Snapshot(chunk) => {
+                    head.extend(chunk.bytes.iter().take(HEAD_LEN - head.len()));
+                    if chunk.last {
+                        lineage = lineage_of_snapshot(&head).unwrap_or_default();
+                    }
+                }
+                StatePart::Entries(entries) => {
+                    entries.iter().map(LogEntry::id).for_each(|id| lineage.push(id))
+                }
+            }
+        }
+        Ok(Self { facts: records.facts().clone(), lineage })
+    }
+
+    fn supersedes(&self, old: &Self) -> bool {
+        let last = old.lineage.last();
+        self.facts.ensemble == old.facts.ensemble && last.is_some_and(|last| self.lineage.contains(last))
+    }
+
+    /// Renames the file `old` to `old.before-TIME`, unless it is missing, empty or superseded by this backup. Returns the new name.
+    pub(super) fn set_aside(&self, old: &Path) -> Result<Option<PathBuf>, BackupError> {
+        let to_error = BackupError::io(|| format!("keeping {}", old.display()));
+        let is_empty = disk::read(old).and_then(|mut file| file.read(&mut [0])).map(|found| found == 0);
+        if is_empty.unwrap_or_else(|error| error.kind() == io::ErrorKind::NotFound)
+            || file::open(old).and_then(Self::read).is_ok_and(|old| self.supersedes(&old))
+        {
+            return Ok(None);
+        }
+        let kept = rename_with_time(old).map_err(to_error)?;
+        tracing::warn!(
+            "the previous backup may have data that the new one lacks, so it was kept as {}. Unless you have restored or reset the \
+             ensemble on purpose, check whether it has lost data",
+            kept.display()
+        );
+        Ok(Some(kept))
+    }
+}
+
+/// Gives the backup `old` a name that ends in `.before-TIME`, unless the backup `new` has all its history. Returns that name.
+///
+/// # Errors
+///
+/// Returns an error if `new` is not intact, or `old` cannot be renamed.
+pub fn keep_unless_superseded(old: &Path, new: &Path) -> Result<Option<PathBuf>, BackupError> {
+    Contents::read(file::open(new)?)?.set_aside(old)
+}
+
+fn rename_with_time(file: &Path) -> io::Result<PathBuf> {
+    let (dir, name) = disk::split(file)?;
+    let dir = disk::directory(dir)?;
+    let now =
+        SystemTime::UNIX_EPOCH + Duration::from_millis(disk::clock()?.now().wall.as_millis().unsigned_abs());
+    let usual = format!(
+        "{name}.before-{}",
+        humantime::format_rfc3339_seconds(now).to_string().replace(['-', ':'], "")
+    );
+    let (taken, mut kept, mut count) = (dir.list()?, usual.clone(), 1);
+    while taken.contains(&kept) {
+        count += 1;
+        kept = format!("{usual}-{count}");
+    }
+    dir.rename(name, &kept)?;
+    Ok(file.with_file_name(kept))
+}
