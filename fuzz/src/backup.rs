@@ -1,7 +1,7 @@
 //! Backups. The pieces of an input are the magic bytes, and then the bodies of the records.
 
 use futures::TryStreamExt as _;
-use quorate::backup::restore;
+use quorate::backup::{FoundingOptions, restore_with};
 use quorate::storage::MemoryStorage;
 use quorate::{Zxid, codec};
 
@@ -19,7 +19,8 @@ const MAGIC_LEN: usize = 8;
 pub(crate) fn check(input: &[u8]) -> bool {
     let scratch = Scratch::new();
     let (file, data) = (scratch.write("backup", &input::frames(input)), scratch.path("data"));
-    restore(file, directory(&data), &options()).is_ok() && serve_directory(&data).is_ok()
+    let founding = FoundingOptions::default().session_max(std::time::Duration::ZERO);
+    restore_with(file, directory(&data), &options(), &founding).is_ok() && serve_directory(&data).is_ok()
 }
 
 /// Returns backups with only a log, and with a snapshot.

@@ -3,7 +3,7 @@ use std::io::{self, BufReader, Read};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use super::record::RecordReader;
+use super::record::{self, RecordReader};
 use super::superseding::Contents;
 use super::{BackupError, BackupFacts, disk};
 
@@ -89,6 +89,8 @@ impl BackupFile {
     pub fn finish(self) -> Result<(BackupFacts, Option<PathBuf>), BackupError> {
         self.file.sync_data().map_err(self.to_error())?;
         let new = Contents::read(RecordReader::new(BufReader::new(ReadBack { file: &*self.file, at: 0 }))?)?;
+        // A later backup may have removed this file. The older one then keeps its name.
+        self.dir.open(&self.part).map_err(self.to_error())?;
         let kept = new.set_aside(&self.path)?;
         self.dir.rename(&self.part, &self.name).map_err(self.to_error())?;
         self.dir.sync_dir().map_err(self.to_error())?;
@@ -143,7 +145,7 @@ impl Read for ReadBack<'_> {
 ///
 /// Returns an error if the file cannot be read, is not a backup, is incomplete or damaged, or has a newer format.
 pub fn check(file: impl AsRef<Path>) -> Result<BackupFacts, BackupError> {
-    read_to_end(open(file.as_ref())?)
+    read_to_end(record::open(file.as_ref())?)
 }
 
 /// Like [`check`], for a backup that is read from a stream.
@@ -159,10 +161,4 @@ pub fn check_stream(backup: impl Read) -> Result<BackupFacts, BackupError> {
 fn read_to_end(mut records: RecordReader<impl Read>) -> Result<BackupFacts, BackupError> {
     while records.next()?.is_some() {}
     Ok(records.facts().clone())
-}
-
-/// Opens a backup.
-pub(super) fn open(file: &Path) -> Result<RecordReader<impl Read + use<>>, BackupError> {
-    let opened = disk::read(file).map_err(BackupError::io(|| format!("opening {}", file.display())))?;
-    RecordReader::new(BufReader::new(opened))
 }

@@ -6,8 +6,9 @@ use futures::FutureExt as _;
 
 use super::copy::{CopyWriter, check_min_epoch, is_unused};
 use super::disk::DiskThread;
-use super::record::RecordReader;
-use super::{BackupError, BackupFacts, FoundingOptions, check, file};
+use super::old_leases::OldLeases;
+use super::record::{self, RecordReader};
+use super::{BackupError, BackupFacts, FoundingOptions, check};
 
 use crate::node::StatePart;
 use crate::storage::fs::FileSystem;
@@ -16,10 +17,13 @@ use crate::types::{Epoch, LogEntry, Recovered, SnapshotChunk};
 
 /// Restores a backup into an empty directory, for a server of a new ensemble.
 ///
-/// `options` contains the ids of the server and its ensemble. They may differ from the old ids. Restore the same backup
-/// for one server or for several, and start the others without data. The ensemble serves once a majority of its voters
+/// `options` contains the ids of the server and its ensemble. They may differ from the old ids. Restore the backup
+/// for one server, and start the others without data. The ensemble serves once a majority of its voters
 /// runs, and none that they reach still has the old ensemble's data. If only observers get the backup, forbid the voters
 /// to found an ensemble, as with `may_found(false)`: they do not wait for an observer that starts late.
+///
+/// Stop the old servers first. The call then takes at least [a minute](FoundingOptions::session_max), until their clients have lost
+/// their locks.
 ///
 /// If the restore is interrupted, the data is incomplete, and a server started on it does not vote. Remove the directory
 /// and retry. Do not call this function on the thread of an async executor, because it waits for the disk.
@@ -50,7 +54,7 @@ pub fn restore_with(
     check_min_epoch(founding)?;
     let backup = backup.as_ref();
     let facts = check(backup)?;
-    restore_records(file::open(backup)?, into, options, founding)?;
+    restore_records(record::open(backup)?, into, options, founding)?;
     Ok(facts)
 }
 
@@ -87,11 +91,14 @@ pub(crate) async fn restore_recovered(
     check_min_epoch(founding)?;
     let refusal = if is_unused(found) { BackupError::Formatted } else { BackupError::NotEmpty };
     let mut copy = CopyWriter::begin(found, founding.resumes).ok_or_else(|| refusal(storage.location()))?;
-    let (facts, mut records) = thread.run(async move { Ok((check(&backup)?, file::open(&backup)?)) }).await?;
+    let old_leases = OldLeases::begin(founding)?;
+    let (facts, mut records) =
+        thread.run(async move { Ok((check(&backup)?, record::open(&backup)?)) }).await?;
     while let (Some(part), rest) = thread.run(async move { Ok((records.next()?, records)) }).await? {
         records = rest;
         copy.add(storage, part).await?;
     }
+    old_leases.wait().await;
     storage.write(copy.finish(storage, facts.epoch, &founding.clone().epoch_seen_at(facts.started))?).await?;
     Ok(facts)
 }
@@ -103,10 +110,12 @@ fn restore_records(
     options: &FileStorageOptions,
     founding: &FoundingOptions,
 ) -> Result<(), BackupError> {
-    let mut ensemble = NewEnsemble::open(into, options, founding.resumes)?;
+    let (mut ensemble, old_leases) =
+        (NewEnsemble::open(into, options, founding.resumes)?, OldLeases::begin(founding)?);
     while let Some(part) = records.next()? {
         ensemble.add(part)?;
     }
+    old_leases.block();
     let facts = records.facts();
     ensemble.finish_with(facts.epoch, &founding.clone().epoch_seen_at(facts.started))
 }
@@ -191,7 +200,8 @@ impl NewEnsemble {
         self.finish_with(epoch, &FoundingOptions::default())
     }
 
-    /// Like [`finish`](Self::finish), with options for the new ensemble.
+    /// Like [`finish`](Self::finish), with options for the new ensemble. Neither waits for the old sessions, so that imported ones can
+    /// continue.
     ///
     /// # Errors
     ///

@@ -1,5 +1,7 @@
 use std::collections::BTreeSet;
+use std::time::Duration;
 
+use crate::peer::Timing;
 use crate::types::{Epoch, ServerId, VoterList, WallTime};
 
 /// How an ensemble is founded from restored or recovered data.
@@ -13,16 +15,30 @@ use crate::types::{Epoch, ServerId, VoterList, WallTime};
 /// let [one, two, three] = [1, 2, 3].map(ServerId::new);
 /// let founding = FoundingOptions::default().voters(VoterList::equal([one])).lost([two, three]);
 /// ```
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
+#[derive(Clone, PartialEq, Eq, Debug)]
 #[must_use]
 pub struct FoundingOptions {
     pub(super) voters: VoterList,
     lost: BTreeSet<ServerId>,
     pub(super) min_epoch: Epoch,
+    pub(super) session_max: Duration,
     /// A time at which the old ensemble had at most the epoch of the data, if one is known.
     pub(super) epoch_seen_at: Option<WallTime>,
     /// Whether an interrupted restore continues. That needs the knowledge that no server has run on the storage.
     pub(crate) resumes: bool,
+}
+
+impl Default for FoundingOptions {
+    fn default() -> Self {
+        Self {
+            voters: VoterList::default(),
+            lost: BTreeSet::new(),
+            min_epoch: Epoch::ZERO,
+            session_max: Timing::default().session_max,
+            epoch_seen_at: None,
+            resumes: false,
+        }
+    }
 }
 
 impl FoundingOptions {
@@ -46,6 +62,13 @@ impl FoundingOptions {
     /// epoch above that of every token so far, tokens keep growing whatever the clocks show.
     pub fn min_epoch(self, min_epoch: Epoch) -> Self {
         Self { min_epoch, ..self }
+    }
+
+    /// Sets the [longest session timeout](Timing::session_max) of the old ensemble, which is 60 seconds by default. A restore or a
+    /// recovery completes only after that time, so that no client of the old ensemble still holds a lock. Pass zero if those clients are
+    /// known to have stopped, as in a test. On a host of the simulator, only [`restore_into`](super::restore_into) can wait.
+    pub fn session_max(self, session_max: Duration) -> Self {
+        Self { session_max, ..self }
     }
 
     pub(crate) fn epoch_seen_at(self, time: WallTime) -> Self {

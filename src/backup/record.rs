@@ -8,12 +8,13 @@
 //! | any number | entries of the log after the snapshot |
 //! | one | the end |
 
-use std::io::{self, Read};
+use std::io::{self, BufReader, Read};
+use std::path::Path;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use super::BackupError;
+use super::{BackupError, disk};
 
 use crate::codec::{self, CodecError, HEADER_LEN};
 use crate::node::StatePart;
@@ -190,4 +191,10 @@ fn fill(input: &mut impl Read, buffer: &mut [u8]) -> Result<usize, BackupError> 
 
 fn damaged(offset: u64, what: &str) -> BackupError {
     BackupError::Damaged { offset, what: what.to_owned() }
+}
+
+/// Opens a backup.
+pub(super) fn open(file: &Path) -> Result<RecordReader<impl Read + use<>>, BackupError> {
+    let opened = disk::read(file).map_err(BackupError::io(|| format!("opening {}", file.display())))?;
+    RecordReader::new(BufReader::new(opened))
 }

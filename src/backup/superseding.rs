@@ -7,8 +7,8 @@ use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
-use super::record::RecordReader;
-use super::{BackupError, BackupFacts, disk, file};
+use super::record::{self, RecordReader};
+use super::{BackupError, BackupFacts, disk};
 
 use crate::node::StatePart;
 use crate::peer::lineage_of_snapshot;
@@ -52,7 +52,7 @@ impl Contents {
         let to_error = BackupError::io(|| format!("keeping {}", old.display()));
         let is_empty = disk::read(old).and_then(|mut file| file.read(&mut [0])).map(|found| found == 0);
         if is_empty.unwrap_or_else(|error| error.kind() == io::ErrorKind::NotFound)
-            || file::open(old).and_then(Self::read).is_ok_and(|old| self.supersedes(&old))
+            || record::open(old).and_then(Self::read).is_ok_and(|old| self.supersedes(&old))
         {
             return Ok(None);
         }
@@ -72,7 +72,7 @@ impl Contents {
 ///
 /// Returns an error if `new` is not intact, or `old` cannot be renamed.
 pub fn keep_unless_superseded(old: &Path, new: &Path) -> Result<Option<PathBuf>, BackupError> {
-    Contents::read(file::open(new)?)?.set_aside(old)
+    Contents::read(record::open(new)?)?.set_aside(old)
 }
 
 fn rename_with_time(file: &Path) -> io::Result<PathBuf> {

@@ -3,6 +3,7 @@ use std::sync::Arc;
 
 use super::copy::check_min_epoch;
 use super::new_ensemble::complete;
+use super::old_leases::OldLeases;
 use super::scratch::ScratchFileSystem;
 use super::{BackupError, FoundingOptions, NewEnsemble};
 
@@ -74,7 +75,7 @@ impl Survivor {
 
     /// Creates a server of a new ensemble, with the same ids and all of this server's data. A transaction is lost
     /// if it was stored only on other servers. The directory `into` and the other servers must meet the same requirements
-    /// as for [`restore`](super::restore).
+    /// as for [`restore`](super::restore), and the call waits as long for the old locks.
     ///
     /// # Errors
     ///
@@ -101,10 +102,11 @@ impl Survivor {
             return Err(BackupError::OmittedVoters(omitted));
         }
         let mut ensemble = NewEnsemble::begin(into, &self.options)?;
-        let mut reader = reader_of(&self.found);
+        let (mut reader, old_leases) = (reader_of(&self.found), OldLeases::begin(founding)?);
         while let Some(part) = complete(reader.next(&self.storage))? {
             ensemble.add(part)?;
         }
+        old_leases.block();
         ensemble.finish_with(self.found.accepted_epoch, founding)
     }
 }

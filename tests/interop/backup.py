@@ -132,7 +132,7 @@ def measure(servers, options):
     for n in range(3):
         servers.stop(n)
     new = Server(os.path.join(servers.dir, "new"), 1)
-    new.configure("tickTime=2000\nadmin.enableServer=false\n")
+    new.configure("tickTime=2000\nminSessionTimeout=1\nmaxSessionTimeout=1\nadmin.enableServer=false\n")
     servers.servers.append(new)
     began = time.monotonic()
     subprocess.run([servers.program, "restore", new.config, file], check=True, capture_output=True)

@@ -21,7 +21,7 @@ use std::time::Duration;
 use futures::executor::{ThreadPool, block_on};
 use futures::future::RemoteHandle;
 use futures::task::SpawnExt as _;
-use quorate::backup::{BackupError, NewEnsemble, Survivor, restore};
+use quorate::backup::{BackupError, FoundingOptions, NewEnsemble, Survivor, restore_with};
 use quorate::client::{Client, ClientOptions};
 use quorate::node::{Node, NodeError, SystemClock};
 use quorate::peer::{Ensemble, PeerConfig};
@@ -240,7 +240,9 @@ fn survivor_is_recovered_and_its_files_are_unchanged() {
         let before = contents(&servers.dir.join("old"));
         let survivor = Survivor::open(servers.files("old"), &options(1)).unwrap();
         assert_eq!(survivor.damage(), None);
-        survivor.recover(servers.files("1")).unwrap();
+        survivor
+            .recover_with(servers.files("1"), &FoundingOptions::default().session_max(Duration::ZERO))
+            .unwrap();
         assert!(contents(&servers.dir.join("old")) == before, "a file of {} was changed", release.display());
         let node = servers.start(1);
         block_on(assert_nodes(&servers.client(&node), &release.join("standalone")));
@@ -255,7 +257,8 @@ fn backup_is_restored() {
     assert!(!with_backup.is_empty());
     for release in with_backup {
         let mut servers = Servers::new("backup", 1);
-        restore(release.join("backup"), servers.files("1"), &options(1)).unwrap();
+        let founding = FoundingOptions::default().session_max(Duration::ZERO);
+        restore_with(release.join("backup"), servers.files("1"), &options(1), &founding).unwrap();
         let node = servers.start(1);
         block_on(assert_nodes(&servers.client(&node), &release.join("standalone")));
         servers.stop();

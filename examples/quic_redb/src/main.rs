@@ -199,7 +199,9 @@ async fn restore(cluster: &mut Cluster) -> Result<()> {
         fs::remove_file(database(dir, id))?;
     }
     let (_, newest) = backups.pop_last().ok_or("there is no backup")?;
-    restore_into(newest, &RedbStorage::open(database(dir, 1)).await?, &FoundingOptions::default()).await?;
+    // The only clients were in the killed processes, so no old lock has to expire.
+    let founding = FoundingOptions::default().session_max(Duration::ZERO);
+    restore_into(newest, &RedbStorage::open(database(dir, 1)).await?, &founding).await?;
     cluster.addresses.pop();
     cluster.start(&[1, 2, 3])
 }

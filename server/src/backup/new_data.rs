@@ -5,6 +5,7 @@ use std::io::{self, IsTerminal as _};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
+use std::time::Duration;
 
 use jiff::Timestamp;
 use quorate::backup::{self, FoundingOptions, Survivor};
@@ -35,7 +36,9 @@ impl FoundingFlags {
     /// Returns the options for the ensemble that `plan` describes.
     pub(super) fn options(&self, plan: &ServerPlan) -> FoundingOptions {
         let min_epoch = self.min_epoch.map_or(Epoch::ZERO, Epoch::new);
-        FoundingOptions::default().voters(plan.node.peer.ensemble.voters()).min_epoch(min_epoch)
+        // `replace_data` waits for the old locks, and tells the operator.
+        let founding = FoundingOptions::default().session_max(Duration::ZERO);
+        founding.voters(plan.node.peer.ensemble.voters()).min_epoch(min_epoch)
     }
 }
 

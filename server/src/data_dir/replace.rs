@@ -2,6 +2,7 @@
 
 use std::os::unix::fs::{MetadataExt as _, lchown};
 use std::path::{Path, PathBuf};
+use std::time::Instant;
 use std::{fs, io};
 
 use jiff::Timestamp;
@@ -30,7 +31,8 @@ pub(crate) fn replace_data(
     let setup = Setup::load(config)?;
     let plan = &setup.plan;
     let current = &plan.directories;
-    let _pid = hold(current)?;
+    #[expect(clippy::disallowed_methods, reason = "an offline command waits in real time")]
+    let (_pid, began) = (hold(current)?, Instant::now());
     ensure_not_interrupted(current)?;
     let new = with_suffix(current, "new");
     // An interrupted attempt may have left the marker and the directories behind.
@@ -39,6 +41,7 @@ pub(crate) fn replace_data(
     // If the disk is full, the unfinished directories would keep it so. The first error is the one to report.
     let mut text = create(&setup, &new).inspect_err(|_| drop(remove(&new)))?;
     each(&new).try_for_each(|dir| give_to_owner(&dir))?;
+    source.wait_for_old_locks(began, setup.settings.timing.session_max);
     let old = unused_name(current);
     set_renaming(&current.data, true)?;
     exchange(current, &old, &new)?;

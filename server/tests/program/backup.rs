@@ -1,6 +1,7 @@
 use std::fs;
 use std::os::unix::fs::{MetadataExt as _, chown};
 use std::path::Path;
+use std::time::{Duration, Instant};
 
 use tokio::process::Command;
 
@@ -45,8 +46,11 @@ async fn backup_of_a_running_server_is_restored_on_another_one() {
     assert!(code == Some(1) && text.contains("contains the data of a server"), "{text}");
 
     let mut new = TestServer::standalone(&new_dir, &format!("dataLogDir={}/log\n", new_dir.0.display()));
-    let (code, text) = run(&[restore, &new.file, &file]).await;
+    #[expect(clippy::disallowed_methods, reason = "only the least duration is checked")]
+    let began = Instant::now();
+    let (code, text) = run(&[restore, &new.with_short_sessions(), &file]).await;
     assert!(code == Some(0) && text.starts_with("Restored "), "{text}");
+    assert!(began.elapsed() >= Duration::from_secs(1), "a client of the old server may still hold a lock");
     new.run();
     assert_eq!(Client::connect(new.client).await.get("/kept").await, Some(Err(-102)), "the ACL was lost");
 }
@@ -83,7 +87,7 @@ async fn ensemble_continues_from_one_of_three_servers_and_refuses_the_others() {
     let recover = Path::new("recover");
     let (code, text) = run(&[recover, &servers[0].file]).await;
     assert!(code == Some(1) && text.contains("--accept-loss"), "{text}");
-    let (code, text) = run(&[recover, Path::new("--accept-loss"), &servers[0].file]).await;
+    let (code, text) = run(&[recover, Path::new("--accept-loss"), &servers[0].with_short_sessions()]).await;
     assert!(code == Some(0) && text.contains("The old data is in "), "{text}");
 
     servers[0].run();
@@ -120,7 +124,8 @@ async fn member_runs_alone_only_after_a_recovery_that_names_the_others_as_lost()
     assert!(code == Some(2) && text.contains("an ensemble with server 2, server 3"), "{text}");
 
     let recover = async |flags: &str| {
-        let args: Vec<_> = flags.split(' ').map(Path::new).chain([&*server.file]).collect();
+        let file = server.with_short_sessions();
+        let args: Vec<_> = flags.split(' ').map(Path::new).chain([&*file]).collect();
         run(&args).await
     };
     let (code, text) = recover("recover --accept-loss --lost 2").await;
@@ -129,7 +134,7 @@ async fn member_runs_alone_only_after_a_recovery_that_names_the_others_as_lost()
     // Several runs within a second need different names for the old data.
     for _ in 0..3 {
         let (code, text) = recover("recover --accept-loss --lost 2,3 --min-epoch 1900000000").await;
-        assert!(code == Some(0) && text.contains("Wait until the longest session timeout"), "{text}");
+        assert!(code == Some(0) && text.contains("You can now start the server"), "{text}");
     }
     server.run();
     assert_eq!(Client::connect(server.client).await.get("/kept").await, Some(Ok(b"x".to_vec())));
@@ -149,7 +154,7 @@ async fn restores_on_all_servers_form_one_ensemble() {
     for server in &mut servers {
         server.kill().await;
         fs::remove_dir_all(server.data.join("quorate")).unwrap();
-        assert_eq!(run(&[Path::new("restore"), &server.file, &file]).await.0, Some(0));
+        assert_eq!(run(&[Path::new("restore"), &server.with_short_sessions(), &file]).await.0, Some(0));
     }
     servers.iter_mut().for_each(TestServer::run);
     let mut results = Vec::new();
@@ -169,7 +174,8 @@ async fn interrupted_recovery_is_not_repeated_with_a_part_of_the_data() {
     server.run();
     assert_eq!(Client::connect(server.client).await.create("/kept", b"x").await, Some(0));
     assert_eq!(server.terminate().await, Some(0));
-    let recover = [Path::new("recover"), Path::new("--accept-loss"), &server.file];
+    let config = server.with_short_sessions();
+    let recover = [Path::new("recover"), Path::new("--accept-loss"), &config];
     assert_eq!(run(&recover).await.0, Some(0));
     // This is the state just before the last rename.
     let (log, new_log) = (dir.0.join("log/quorate"), dir.0.join("log/quorate.new"));
@@ -248,7 +254,7 @@ async fn server_whose_data_was_moved_away_is_restored_from_a_pipe_for_the_owner_
     let mut restore = Command::new(PROGRAM);
     let output = restore
         .arg("restore")
-        .arg(&server.file)
+        .arg(server.with_short_sessions())
         .arg("-")
         .stdin(fs::File::open(file).unwrap())
         .output()

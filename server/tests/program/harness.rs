@@ -157,6 +157,17 @@ impl TestServer {
         fs::write(&self.file, format!("{text}{lines}")).unwrap();
     }
 
+    /// Returns a copy of the configuration with which `restore` and `recover` wait for one second.
+    pub(crate) fn with_short_sessions(&self) -> PathBuf {
+        let (text, copy) = (fs::read_to_string(&self.file).unwrap(), self.file.with_extension("short"));
+        fs::write(
+            &copy,
+            text.replace(&format!("maxSessionTimeout={SESSION_TIMEOUT}"), "maxSessionTimeout=1000"),
+        )
+        .unwrap();
+        copy
+    }
+
     /// Returns the quorum port of server 1.
     pub(crate) fn first_quorum_port(&self) -> u16 {
         let text = fs::read_to_string(&self.file).unwrap();

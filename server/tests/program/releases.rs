@@ -57,7 +57,8 @@ async fn data_is_recovered() {
         let mut server = standalone(&dir, &release, true);
         let (code, text) = run(&[Path::new("recover"), &server.file]).await;
         assert!(code == Some(1) && text.contains("in epoch 2") && !text.contains("damaged"), "{text}");
-        let (code, text) = run(&[Path::new("recover"), Path::new("--accept-loss"), &server.file]).await;
+        let (code, text) =
+            run(&[Path::new("recover"), Path::new("--accept-loss"), &server.with_short_sessions()]).await;
         assert_eq!(code, Some(0), "{text}");
         assert_whole(&mut server, &release).await;
     }
@@ -76,7 +77,7 @@ async fn backup_is_restored_but_not_over_the_data_of_any_release() {
         }
         let dir = TempDir::new();
         let mut server = TestServer::standalone(&dir, "");
-        let (code, text) = run(&[restore, &server.file, &backup]).await;
+        let (code, text) = run(&[restore, &server.with_short_sessions(), &backup]).await;
         assert_eq!(code, Some(0), "{text}");
         assert_whole(&mut server, &release).await;
     }

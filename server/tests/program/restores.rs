@@ -11,7 +11,7 @@ use super::harness::{TempDir, TestServer, free_ports, run, wait_until};
 const YEAR_2026: i64 = 1_767_225_600;
 
 async fn command(name: &str, server: &TestServer, more: &[&Path]) {
-    let (code, text) = run(&[&[Path::new(name), &server.file], more].concat()).await;
+    let (code, text) = run(&[&[Path::new(name), &server.with_short_sessions()], more].concat()).await;
     assert_eq!(code, Some(0), "{name}: {text}");
 }
 

@@ -1,9 +1,11 @@
+use std::time::Instant;
+
 use futures::executor::block_on;
 
 use super::*;
 
 use crate::backup::record::Record;
-use crate::backup::{BackupError, BackupFacts, BackupFile, check, restore};
+use crate::backup::{BackupFile, Survivor, check, restore_into};
 use crate::codec;
 use crate::storage::MemoryStorage;
 
@@ -128,10 +130,13 @@ fn backup_is_replaced_only_by_one_with_all_its_history() {
     let (dir, servers) = (TempDir::new(), Servers::new());
     FileStorage::format(dir.path("1"), &options(1)).unwrap();
     fs::create_dir(dir.path("backups")).unwrap();
+    let starts = std::cell::Cell::new(0);
     // Runs the server in a directory, and returns how many files there are after its backup.
     let run = |data: &str, writes: usize| {
-        let node = servers
-            .start_with(1, &[1], open(dir.path(data), 1), |config| config.peer.limits.snapshot_every = 20);
+        starts.set(starts.get() + 1);
+        let node = servers.start_with(1, &[1], open(dir.path(data), 1), |config| {
+            (config.peer.limits.snapshot_every, config.peer.seed) = (20, [starts.get(); 32]);
+        });
         block_on(async {
             let client = servers.client(&node);
             for _ in 0..writes {
@@ -165,4 +170,20 @@ fn file_that_is_not_regular_is_not_replaced() {
     for name in ["socket", "link"] {
         assert!(BackupFile::create(dir.path(name)).unwrap_err().to_string().contains("not a regular file"));
     }
+}
+
+#[test]
+#[expect(clippy::disallowed_methods, reason = "only the least duration is checked")]
+fn restore_and_recovery_outlast_the_old_sessions() {
+    let (dir, wait) = (TempDir::new(), Duration::from_millis(500));
+    assert_eq!(FoundingOptions::default().session_max, Duration::from_secs(60));
+    let founding = FoundingOptions::default().session_max(wait);
+    fs::write(dir.path("backup"), small_backup()).unwrap();
+    let began = Instant::now();
+    restore_with(dir.path("backup"), dir.files("1"), &options(1), &founding).unwrap();
+    assert!(began.elapsed() >= wait);
+    Survivor::open(dir.files("1"), &options(1)).unwrap().recover_with(dir.files("2"), &founding).unwrap();
+    assert!(began.elapsed() >= 2 * wait);
+    block_on(restore_into(dir.path("backup"), &MemoryStorage::with_lost_data(), &founding)).unwrap();
+    assert!(began.elapsed() >= 3 * wait);
 }

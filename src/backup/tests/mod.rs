@@ -7,10 +7,12 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures::FutureExt as _;
 use futures::executor::ThreadPool;
 
+use super::{BackupError, BackupFacts, FoundingOptions, restore_with};
 use crate::client::{Client, ClientOptions};
 use crate::node::{Node, NodeConfig, SystemClock};
 use crate::peer::{Ensemble, PeerConfig};
@@ -92,6 +94,19 @@ pub(super) fn options(server: u64) -> FileStorageOptions {
         reserve: 0,
         ..FileStorageOptions::new(CLUSTER, ServerId::new(server), IfEmpty::Refuse)
     }
+}
+
+fn without_wait() -> FoundingOptions {
+    FoundingOptions::default().session_max(Duration::ZERO)
+}
+
+/// Restores a backup without waiting for old locks.
+fn restore(
+    backup: PathBuf,
+    into: Arc<dyn FileSystem>,
+    options: &FileStorageOptions,
+) -> Result<BackupFacts, BackupError> {
+    restore_with(backup, into, options, &without_wait())
 }
 
 /// Opens the storage of a server that already has data.

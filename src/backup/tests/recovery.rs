@@ -2,7 +2,7 @@ use futures::executor::block_on;
 
 use super::*;
 
-use crate::backup::{BackupError, FoundingOptions, Survivor};
+use crate::backup::Survivor;
 use crate::peer::PeerEvent;
 use crate::storage::MemoryStorage;
 use crate::types::VoterList;
@@ -29,7 +29,7 @@ fn one_of_three_servers_continues_with_everything_and_refuses_the_old_members() 
     let survivor = Survivor::open(dir.files("1"), &options(1)).unwrap();
     assert_eq!((survivor.last(), survivor.damage()), (client.last_seen(), None));
     let [one, two, three] = all.map(ServerId::new);
-    let alone = FoundingOptions::default().voters(VoterList::equal([one]));
+    let alone = without_wait().voters(VoterList::equal([one]));
     let refusal = survivor.recover_with(dir.files("new"), &alone.clone().lost([two]));
     assert_eq!(refusal, Err(BackupError::OmittedVoters(vec![three])));
     survivor.recover_with(dir.files("new"), &alone.lost([two, three])).unwrap();
@@ -105,7 +105,7 @@ fn damaged_directory_is_recovered_up_to_the_damage_and_not_changed() {
     let survivor = Survivor::open(dir.files("1"), &options(1)).unwrap();
     assert_eq!(survivor.last().next(), Some(middle));
     assert!(survivor.damage().unwrap().contains("log-0000000000000001"));
-    survivor.recover(dir.files("new")).unwrap();
+    survivor.recover_with(dir.files("new"), &without_wait()).unwrap();
     drop(survivor);
     assert_eq!(contents(&dir.path("1")), before);
     let node = servers.start(1, &[1], open(dir.path("new"), 1));
@@ -145,7 +145,7 @@ fn snapshot_is_recovered_if_the_log_is_lost() {
     let survivor = Survivor::open(dir.files("1"), &options(1)).unwrap();
     assert_eq!(survivor.last(), saved);
     assert!(survivor.damage().is_some());
-    survivor.recover(dir.files("new")).unwrap();
+    survivor.recover_with(dir.files("new"), &without_wait()).unwrap();
     let node = servers.start(1, &[1], open(dir.path("new"), 1));
     let client = servers.client(&node);
     block_on(async {

@@ -6,7 +6,7 @@ use futures::executor::block_on;
 use super::*;
 
 use crate::backup::rescue::read;
-use crate::backup::{BackupError, check, rescue, restore};
+use crate::backup::{check, rescue};
 use crate::storage::fs::{DirLock, File};
 use crate::types::Zxid;
 

@@ -3,7 +3,7 @@ use futures::executor::block_on;
 
 use super::*;
 
-use crate::backup::{BackupError, BackupFile, FoundingOptions, restore, restore_with};
+use crate::backup::BackupFile;
 use crate::client::ClientError;
 use crate::peer::PeerEvent;
 use crate::storage::MemoryStorage;
@@ -83,7 +83,7 @@ fn restores_of_one_backup_form_one_ensemble_that_starts_at_the_lowest_epoch() {
         old.stop().await;
     });
     let restore_at = |server: u64, epoch| {
-        let founding = FoundingOptions::default().min_epoch(Epoch::new(epoch));
+        let founding = without_wait().min_epoch(Epoch::new(epoch));
         restore_with(dir.path("backup"), dir.files(&server.to_string()), &options(server), &founding)
     };
     assert_eq!(restore_at(1, u32::MAX), Err(BackupError::MinEpoch(Epoch::new(u32::MAX))));

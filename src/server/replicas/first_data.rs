@@ -1,6 +1,7 @@
 //! Prepares the storage of a replica that has just got its id. A founder's first data is none, or that of a backup.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use super::autopilot::{AssignedId, to_ensemble};
 use crate::backup::{self, BackupError, DiskThread, FoundingOptions};
@@ -40,7 +41,8 @@ pub(super) async fn prepare(
 ) -> Result<(), StartError> {
     let mut founding = FoundingOptions::default().voters(to_ensemble(&identity.initial).voters());
     founding.resumes = true;
-    let founding = founding.min_epoch(builder.min_epoch.unwrap_or_default());
+    // The autopilot has waited for the old locks.
+    let founding = founding.min_epoch(builder.min_epoch.unwrap_or_default()).session_max(Duration::ZERO);
     if let Some(storage) = store.open_custom(identity.cluster, identity.server).await? {
         let prepared = prepare_own(&*storage, &founding, builder, platform).await;
         storage.close().await;

@@ -63,7 +63,7 @@ impl Operator<'_> {
         self.end_ensemble(&writes).await;
         let recover = || -> Result<(), BackupError> {
             let survivor = Survivor::open(Arc::new(host.disk(old)), &options(number))?;
-            survivor.recover(Arc::new(host.disk(&self.settings.dir)))
+            survivor.recover_with(Arc::new(host.disk(&self.settings.dir)), &without_wait())
         };
         recover().map_err(|error| error.to_string())?;
         self.start_all();
@@ -112,16 +112,13 @@ impl Operator<'_> {
     async fn restore(&self, number: u64, saved: &Saved) -> Outcome {
         let Some(storage) = self.own_storage(number) else {
             let disk = self.site.host(number).ok_or("it has no host")?.disk(&self.settings.dir);
-            return restore_from_bytes(
-                &saved.file,
-                Arc::new(disk),
-                &options(number),
-                &FoundingOptions::default(),
-            )
-            .map_err(|error| error.to_string());
+            return restore_from_bytes(&saved.file, Arc::new(disk), &options(number), &without_wait())
+                .map_err(|error| error.to_string());
         };
         let restore = async |storage: MemoryStorage| {
-            backup::restore_into(BACKUP, &storage, &FoundingOptions::default()).await.map(drop)
+            backup::restore_into(BACKUP, &storage, &FoundingOptions::default().session_max(SESSION_MAX))
+                .await
+                .map(drop)
         };
         let tool = self.site.world.host("tool", move |_| restore(storage.clone()));
         tool.disk(".").put_file(BACKUP, &saved.file);
@@ -204,6 +201,11 @@ impl Operator<'_> {
         self.deploy(|_| {});
         Ok(())
     }
+}
+
+/// Returns the options for a blocking call. It cannot wait in virtual time, so the operator has waited for the old locks.
+fn without_wait() -> FoundingOptions {
+    FoundingOptions::default().session_max(Duration::ZERO)
 }
 
 fn options(number: u64) -> FileStorageOptions {

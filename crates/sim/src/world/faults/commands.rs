@@ -1,6 +1,7 @@
 //! What operators do to the lists and the data of servers. Backups and restores use the code of the product.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures::TryStreamExt as _;
@@ -138,7 +139,11 @@ impl World {
         let Some(options) = self.with_machine(server, |machine| machine.storage_options()) else {
             return false;
         };
-        let founding = FoundingOptions::default().voters(self.inner().ensemble.voters()).min_epoch(min_epoch);
+        // A fault happens at one instant of virtual time.
+        let founding = FoundingOptions::default()
+            .session_max(Duration::ZERO)
+            .voters(self.inner().ensemble.voters())
+            .min_epoch(min_epoch);
         if let Err(error) = command(Arc::new(new.clone()), &options, &founding) {
             self.note(Actor::Server(server), "refused", &[], || error.to_string());
             return false;
