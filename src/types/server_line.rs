@@ -100,6 +100,19 @@ impl FromStr for ServerLine {
 
     /// Parses the line. The error describes the first problem found.
     fn from_str(value: &str) -> Result<Self, String> {
+        let line = Self::from_stored(value)?;
+        match line.client.as_ref().and_then(|client| client.host.as_deref()).filter(|host| !is_host(host)) {
+            Some(host) => {
+                Err(format!("`{host}` is not a host for clients; separate several servers with commas"))
+            }
+            None => Ok(line),
+        }
+    }
+}
+
+impl ServerLine {
+    /// Like [`from_str`](Self::from_str), but accepts any text as the host for clients, as releases up to 0.1.9 have.
+    pub(crate) fn from_stored(value: &str) -> Result<Self, String> {
         let (addresses, client) = match value.split_once(';') {
             Some((addresses, client)) => (addresses, Some(client)),
             None => (value, None),
@@ -167,6 +180,13 @@ fn host(text: &str) -> Result<(&str, &str), String> {
     Ok((host, rest))
 }
 
+/// Returns whether the text can be one host, and is not the rest of a list.
+fn is_host(text: &str) -> bool {
+    let (host, zone) = text.trim().split_once('%').unwrap_or((text.trim(), ""));
+    let is_name = |text: &str| !text.contains(|c: char| c.is_whitespace() || ":;=".contains(c));
+    (is_name(host) || host.parse::<Ipv6Addr>().is_ok()) && is_name(zone)
+}
+
 fn port(text: &str, which: &str) -> Result<u16, String> {
     match text.trim().parse() {
         Ok(0) | Err(_) => Err(format!("{which} `{text}` is not a port")),
@@ -185,6 +205,25 @@ fn client_address(text: &str) -> Result<ClientAddress, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn further_servers_are_no_host_for_clients_unless_the_line_was_stored() {
+        for client in [
+            "2181",
+            "0.0.0.0:2181",
+            "zk-1.example:2181",
+            "[::1]:2181",
+            "0:0:0:0:0:0:0:0:2181",
+            "[fe80::1%eth0]:2181",
+        ] {
+            assert!(format!("a:1:2;{client}").parse::<ServerLine>().is_ok(), "{client}");
+        }
+        for separator in [" ", ";", "\t"] {
+            let line = format!("a:1:2;a:2181{separator}server.2=b:1:2;b:2181");
+            assert!(line.parse::<ServerLine>().unwrap_err().contains("commas"), "{line}");
+            assert!(ServerLine::from_stored(&line).is_ok(), "{line}");
+        }
+    }
 
     #[test]
     fn role_after_the_last_of_several_addresses_applies_to_the_server() {

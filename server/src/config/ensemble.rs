@@ -21,6 +21,9 @@ pub(super) fn parse_ensemble(
             let fix = "move it to the file that dynamicConfigFile names, or remove dynamicConfigFile";
             settings.problem(Problem::at(entry, "it must be in the dynamic configuration file", fix));
         }
+        if let Err(problem) = member_entries(dynamic) {
+            settings.problem(problem);
+        }
         let mut dynamic = Settings::new(settings.file(), dynamic);
         families = ["server", "group", "weight"].map(|family| dynamic.family(family));
         // Accept and ignore the `version` line that ZooKeeper writes. In quorate, the version is in the replicated
@@ -34,6 +37,24 @@ pub(super) fn parse_ensemble(
     set_groups(settings, &mut servers, groups);
     let standalone = check_size(settings, &servers);
     (servers, standalone)
+}
+
+/// Returns the `server.`, `group.` and `weight.` entries of a dynamic configuration file.
+///
+/// # Errors
+///
+/// Returns the first other key, apart from `version`. It may be a mistyped server, without which the list would be too short.
+pub(crate) fn member_entries(dynamic: &Properties) -> Result<Vec<&Entry>, Problem> {
+    let entries = dynamic.entries().iter().filter(|entry| entry.key != "version");
+    let check = |entry: &'_ Entry| match entry.key.split_once('.') {
+        Some(("server" | "group" | "weight", _)) => Ok(()),
+        _ => Err(Problem::at(
+            entry,
+            "this is no key of a list of members",
+            "write server.N, group.N or weight.N, or remove the line",
+        )),
+    };
+    entries.map(|entry| check(entry).map(|()| entry)).collect()
 }
 
 fn servers(settings: &mut Settings, lines: Vec<(String, Entry)>) -> BTreeMap<u64, EnsembleServer> {

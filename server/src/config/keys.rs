@@ -326,6 +326,14 @@ pub(super) fn check_unused(key: &str, value: &str) -> KeyCheck {
     if let Some((_, why)) = WITHOUT_EFFECT.iter().find(|(name, _)| covers(name, key)) {
         return KeyCheck::Warn(format!("`{key}` has no effect: {why}"));
     }
+    if let Some((_, id)) = key.rsplit_once('.').filter(|(_, id)| id.parse::<u64>().is_ok())
+        && value.parse::<quorate::types::ServerLine>().is_ok()
+    {
+        return KeyCheck::Refuse {
+            error: "this looks like a server, but would be left out of the ensemble".to_owned(),
+            fix: format!("write server.{id}, or remove the line"),
+        };
+    }
     if let Some(name) = key.strip_prefix("zookeeper.") {
         let fix = if UNSUPPORTED_PROTECTION.contains(&name) {
             "remove it".to_owned()

@@ -1,9 +1,13 @@
+use std::fmt::Display;
 use std::io::Write as _;
+use std::path::Path;
 
 use quorate::hooks::leading_host;
 use quorate_zookeeper::record::ReconfigRequest;
 
 use super::CommandCall;
+use crate::config::member_entries;
+use crate::input::read_properties;
 use crate::shell::error::CommandError;
 
 pub(super) fn config(call: &mut CommandCall<'_>) -> Result<(), CommandError> {
@@ -66,19 +70,15 @@ fn request(call: &CommandCall<'_>) -> Result<ReconfigRequest, CommandError> {
 /// Reads the members from a dynamic configuration file, and returns them as the comma-separated list that `ReconfigRequest`
 /// needs.
 fn read_members(file: &str) -> Result<String, CommandError> {
-    let text = std::fs::read_to_string(file)
-        .map_err(|error| CommandError::Malformed(format!("Error processing {file}: {error}")))?;
-    member_lines(&text).ok_or_else(|| {
-        CommandError::Malformed(format!("Error processing {file}: it has no line server.N=..."))
-    })
-}
-
-/// Returns the `server.`, `group.` and `weight.` lines, separated by commas. Returns `None` if no line names a server.
-fn member_lines(text: &str) -> Option<String> {
-    let is_about_members =
-        |line: &&str| ["server.", "group.", "weight."].iter().any(|key| line.starts_with(key));
-    let lines: Vec<&str> = text.lines().map(str::trim).filter(is_about_members).collect();
-    lines.iter().any(|line| line.starts_with("server.")).then(|| lines.join(","))
+    let malformed =
+        |cause: &dyn Display| CommandError::Malformed(format!("Error processing {file}: {cause}"));
+    let properties = read_properties(Path::new(file)).map_err(|error| malformed(&error))?;
+    let entries = member_entries(&properties).map_err(|problem| malformed(&problem))?;
+    if !entries.iter().any(|entry| entry.key.starts_with("server.")) {
+        return Err(malformed(&"it has no line server.N=..."));
+    }
+    let lines: Vec<_> = entries.iter().map(|entry| format!("{}={}", entry.key, entry.value)).collect();
+    Ok(lines.join(","))
 }
 
 /// Returns the version of a configuration and the connection string for clients: `<version> host:port[,…]`.
@@ -110,10 +110,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn groups_and_weights_of_a_file_are_part_of_the_request() {
-        let text = "# comment\nserver.1=zk1:1:2\ngroup.1=1\nweight.1=3\nversion=7\n";
-        assert_eq!(member_lines(text).as_deref(), Some("server.1=zk1:1:2,group.1=1,weight.1=3"));
-        assert_eq!(member_lines("group.1=1\n"), None);
+    fn file_of_members_is_read_whole_or_refused() {
+        let read = |text: &str| {
+            let file = tempfile::NamedTempFile::new().unwrap();
+            std::fs::write(&file, text).unwrap();
+            read_members(file.path().to_str().unwrap()).map_err(|error| error.to_string())
+        };
+        let text = "\u{feff}server.1 = zk1:1:2\r\n# comment\r\ngroup.1=1\r\nweight.1=3\r\nversion=7\r\n";
+        assert_eq!(read(text).unwrap(), "server.1=zk1:1:2,group.1=1,weight.1=3");
+        assert!(read("group.1=1\n").unwrap_err().contains("no line server.N"));
+        for key in ["sever.2", "Server.2", "server2"] {
+            assert!(read(&format!("server.1=zk1:1:2\n{key}=zk2:1:2\n")).unwrap_err().contains(key));
+        }
     }
 
     #[test]

@@ -19,6 +19,8 @@ const OVERRIDABLE: &str = "# addresses that each server's own configuration over
 /// The number and the servers of each group.
 type Groups = Vec<(u32, Vec<ServerId>)>;
 
+type LineParser = fn(&str) -> Result<ServerLine, String>;
+
 /// Parses lines that are separated by line breaks or commas. Comments and the line `version=` are ignored; a comment
 /// that begins a line may contain commas. If there are groups, each voter must be in exactly one.
 impl FromStr for Ensemble {
@@ -28,7 +30,7 @@ impl FromStr for Ensemble {
         if text.len() > MAX_TEXT_LEN {
             return Err(EnsembleError::TooLong(text.len()));
         }
-        let (ensemble, groups) = parse_lines(text)?;
+        let (ensemble, groups) = parse_lines(text, str::parse)?;
         ensemble.with_groups(groups)
     }
 }
@@ -44,7 +46,7 @@ impl Ensemble {
     /// Parses a list that a server has stored or sent. Earlier releases print no line for group 0, so a voter without a
     /// group is in that group.
     pub(crate) fn from_stored(text: &str) -> Result<Self, EnsembleError> {
-        let (mut ensemble, groups) = parse_lines(text)?;
+        let (mut ensemble, groups) = parse_lines(text, ServerLine::from_stored)?;
         ensemble.set_groups(groups)?;
         let overridable = text.lines().find_map(|line| line.strip_prefix(OVERRIDABLE)).unwrap_or_default();
         ensemble.overridable = overridable.split_whitespace().map(server_id).collect::<Result<_, _>>()?;
@@ -93,14 +95,13 @@ impl Ensemble {
         Ok(())
     }
 
-    fn parse_server(&mut self, key: &str, value: &str) -> Result<(), EnsembleError> {
+    fn parse_server(&mut self, key: &str, value: &str, parse: LineParser) -> Result<(), EnsembleError> {
         let server = server_id(key)?;
         let (observer, line) = match value.trim() {
             "participant" => (false, None),
             "observer" => (true, None),
             value => {
-                let line: ServerLine = value
-                    .parse()
+                let line = parse(value)
                     .map_err(|error| EnsembleError::Line(format!("server.{key}={value}"), error))?;
                 (line.observer, Some(line))
             }
@@ -115,7 +116,7 @@ impl Ensemble {
 }
 
 /// Returns the servers with their weights, and the groups.
-fn parse_lines(text: &str) -> Result<(Ensemble, Groups), EnsembleError> {
+fn parse_lines(text: &str, parse: LineParser) -> Result<(Ensemble, Groups), EnsembleError> {
     let mut ensemble = Ensemble::default();
     let (mut groups, mut weights) = (Vec::new(), Vec::new());
     let has_content = |line: &&str| !line.is_empty() && !line.starts_with('#');
@@ -129,14 +130,14 @@ fn parse_lines(text: &str) -> Result<(Ensemble, Groups), EnsembleError> {
         };
         let (key, value) = line.split_once('=').ok_or_else(malformed)?;
         match key.trim().split_once('.') {
-            Some(("server", id)) => ensemble.parse_server(id, value)?,
+            Some(("server", id)) => ensemble.parse_server(id, value, parse)?,
             Some(("group", group)) => {
                 groups.push((number(group)?, value.split(':').map(server_id).collect::<Result<_, _>>()?));
             }
             Some(("weight", id)) => weights.push((server_id(id)?, number(value)?)),
             None if key.trim() == "version" => {}
             // As in ZooKeeper, `server.` may be left out.
-            None => ensemble.parse_server(key, value)?,
+            None => ensemble.parse_server(key, value, parse)?,
             Some(_) => return Err(malformed()),
         }
     }
