@@ -149,9 +149,12 @@ async fn store(client: &Client, line: &Line) -> Result<Stored, String> {
     match client.write(create).await {
         Ok(_) => Ok(Stored::Created),
         Err(error) if error.is(ErrorCode::NodeExists) => {
-            let set = client.set(path, data.as_deref().unwrap_or_default());
-            let set = if data.is_none() { set.without_data() } else { set };
-            set.await.map_err(to_error)?;
+            // Unlike a set, a put stores nothing in a node that the servers will delete.
+            let replaced = match &data {
+                Some(data) => client.put(path, data).await,
+                None => client.set(path, []).without_data().await,
+            };
+            replaced.map_err(to_error)?;
             client.set_acl(path, acl).await.map_err(to_error)?;
             Ok(Stored::Replaced)
         }
