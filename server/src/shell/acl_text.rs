@@ -1,11 +1,11 @@
 use quorate::{Acl, AclEntry, Identity, Permissions};
 
-/// Parses an ACL like zkCli: `scheme:id:perms[,…]`. Invalid parts are left out. Returns the ACL, and an error message
-/// for each invalid part.
+/// Parses an ACL like zkCli: `scheme:id:perms[,…]`. Returns the ACL, and an error message for each invalid part. With any such
+/// part the ACL is empty, which servers refuse. zkCli stores the rest, which can lock its user out.
 pub(super) fn parse(text: &str) -> (Acl, Vec<String>) {
     let mut errors = Vec::new();
     let entries: Vec<_> = text.split(',').filter_map(|entry| parse_entry(entry, &mut errors)).collect();
-    (Acl::new(entries), errors)
+    (Acl::new(if errors.is_empty() { entries } else { Vec::new() }), errors)
 }
 
 /// Parses an entry of an ACL: `scheme:id:perms`. Adds a message to `errors` for each invalid part.
@@ -66,11 +66,8 @@ mod tests {
             ),
             ("auth::cdrwa", vec![entry(Permissions::ALL, "auth", "")], vec![]),
             ("world:anyone:", vec![entry(Permissions::NONE, "world", "anyone")], vec![]),
-            (
-                "world:anyone:z",
-                vec![entry(Permissions::NONE, "world", "anyone")],
-                vec!["Unknown perm type: z"],
-            ),
+            ("world:anyone:z", vec![], vec!["Unknown perm type: z"]),
+            ("world:anyone:r,bad", vec![], vec!["bad does not have the form scheme:id:perm"]),
             ("bad", vec![], vec!["bad does not have the form scheme:id:perm"]),
             ("ip:1", vec![], vec!["ip:1 does not have the form scheme:id:perm"]),
         ] {

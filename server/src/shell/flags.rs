@@ -36,6 +36,8 @@ pub(super) enum BadFlag {
     Unknown(String),
     #[error("Missing argument for option: {0}")]
     NoValue(&'static str),
+    #[error("The option '{0}' was specified twice; give it once")]
+    Twice(&'static str),
     #[error(
         "The option '{second}' was specified but an option from this group has already been selected: '{first}'"
     )]
@@ -108,8 +110,7 @@ impl ParsedArgs {
         } else {
             String::new()
         };
-        self.insert_option(flag.name, value);
-        Ok(())
+        self.insert_option(flag.name, value)
     }
 
     fn parse_joined<'a>(
@@ -127,18 +128,20 @@ impl ParsedArgs {
             };
             let rest = letters.get(at + letter.len_utf8()..).unwrap_or_default();
             if flag.takes_value && !rest.is_empty() {
-                self.insert_option(flag.name, rest.to_owned());
-                return Ok(());
+                return self.insert_option(flag.name, rest.to_owned());
             }
             self.parse_flag(flag, words, flags)?;
         }
         Ok(())
     }
 
-    fn insert_option(&mut self, name: &'static str, value: String) {
-        if self.options.insert(name, value).is_none() {
-            self.option_order.push(name);
+    fn insert_option(&mut self, name: &'static str, value: String) -> Result<(), BadFlag> {
+        match self.options.insert(name, value.clone()) {
+            None => self.option_order.push(name),
+            Some(earlier) if earlier != value => return Err(BadFlag::Twice(name)),
+            Some(_) => {}
         }
+        Ok(())
     }
 }
 

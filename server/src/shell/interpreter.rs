@@ -25,6 +25,8 @@ pub(super) struct Shell {
     zone: TimeZone,
     /// Whether the last command succeeded.
     succeeded: bool,
+    /// Whether any command was not run, because its name or its syntax was wrong.
+    has_skipped: bool,
     /// Whether a command tried to create an ephemeral node in the current session.
     has_ephemerals: bool,
 }
@@ -61,6 +63,7 @@ impl Shell {
             number: 0,
             zone: TimeZone::system(),
             succeeded: true,
+            has_skipped: false,
             has_ephemerals: false,
         })
     }
@@ -78,6 +81,10 @@ impl Shell {
     /// Returns whether the last command succeeded.
     pub(super) fn succeeded(&self) -> bool {
         self.succeeded
+    }
+
+    pub(super) const fn has_skipped(&self) -> bool {
+        self.has_skipped
     }
 
     /// Parses and runs one line of input, and adds it to the history.
@@ -149,8 +156,13 @@ impl Shell {
         err: &mut dyn Write,
     ) -> Result<Next, CommandError> {
         let Some((name, rest)) = words.split_first() else { return Ok(Next::Command) };
-        let command = Command::named(name).ok_or_else(|| CommandError::Unknown(name.clone()))?;
+        let Some(command) = Command::named(name) else {
+            // Scripts for zkCli have comments, although it reports them as unknown commands.
+            self.has_skipped |= !name.starts_with('#');
+            return Err(CommandError::Unknown(name.clone()));
+        };
         let args = command.parse(rest);
+        self.has_skipped |= args.is_err();
         let answer = |out| Answer::new(self.options.style, self.zone.clone(), out);
         let run = match command.action {
             Action::Local(Local::Redo) => return self.redo(args?.arg(0).unwrap_or_default(), out, err),

@@ -38,7 +38,7 @@ pub struct ShellArgs {
 }
 
 /// Runs the shell: the command in `args` if there is one, otherwise commands from the terminal or from a pipe. Blocks until it is done. The
-/// exit code is 0 if the last command succeeded, 1 if it failed, and 2 if the options are invalid.
+/// exit code is 0 if the last command succeeded, 1 if it failed or a line of a pipe was not understood, and 2 if the options are invalid.
 #[must_use]
 pub fn main(args: &ShellArgs) -> ExitCode {
     let options = match ShellOptions::parse(&args.words) {
@@ -103,7 +103,7 @@ fn run_piped(options: ShellOptions) -> io::Result<bool> {
         }
     }
     shell.finish();
-    Ok(shell.succeeded() && !has_skipped)
+    Ok(shell.succeeded() && !has_skipped && !shell.has_skipped())
 }
 
 fn print_event(text: String) {

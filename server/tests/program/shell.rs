@@ -162,6 +162,21 @@ async fn ephemeral_node_of_a_single_command_outlives_the_command() {
 }
 
 #[tokio::test]
+async fn command_that_is_not_wholly_carried_out_fails() {
+    let (_dir, _server, address) = start_server().await;
+    for (script, code) in [
+        ("# a comment\ncreate /a\ncreate /a\ncreate /a/b x world:anyone:r\n", 0),
+        ("craete /b\nls /\n", 1),
+        ("set /a two words\nls /\n", 1),
+        ("setAcl /a world:anyone:r,typo\n", 1),
+        ("setAcl -R /a world:anyone:cdrwa\n", 1),
+    ] {
+        assert_eq!(PipedShell::open(&address).quit(script).await, Some(code), "{script}");
+    }
+    assert_eq!(run(&address, &["get", "/a"]).await.out, "null\n");
+}
+
+#[tokio::test]
 async fn lines_from_a_pipe_are_run_as_commands() {
     let (_dir, _server, address) = start_server().await;
     let mut shell = PipedShell::open(&address);

@@ -8,6 +8,7 @@ mod sessions;
 mod watches;
 
 use std::io::Write;
+use std::ops::RangeInclusive;
 
 use super::answer::Answer;
 use super::client::Client;
@@ -22,8 +23,8 @@ pub(super) struct Command {
     pub(super) flags: &'static [Flag],
     /// Options of which at most one may be given.
     exclusive: &'static [&'static str],
-    /// The minimum number of positional arguments.
-    min_args: usize,
+    /// How many positional arguments it takes.
+    args: RangeInclusive<usize>,
     pub(super) action: Action,
 }
 
@@ -71,8 +72,15 @@ impl Command {
     pub(super) fn parse(&self, words: &[String]) -> Result<ParsedArgs, CommandError> {
         let args = ParsedArgs::parse(self.flags, words)?;
         args.at_most_one(self.exclusive)?;
-        if args.arg_count() < self.min_args {
+        if args.arg_count() < *self.args.start() {
             return Err(CommandError::Malformed(self.usage()));
+        }
+        if let Some(surplus) = args.arg(*self.args.end()) {
+            let advice = "Put quotes around a value with spaces, and commas between servers";
+            return Err(CommandError::Malformed(format!(
+                "Unexpected argument: {surplus}. {advice}.\n{}",
+                self.usage()
+            )));
         }
         Ok(args)
     }
@@ -110,18 +118,18 @@ impl CommandCall<'_> {
     }
 }
 
-const fn local(name: &'static str, usage: &'static str, min_args: usize, what: Local) -> Command {
-    Command { name, usage, flags: &[], exclusive: &[], min_args, action: Action::Local(what) }
+const fn local(name: &'static str, usage: &'static str, args: RangeInclusive<usize>, what: Local) -> Command {
+    Command { name, usage, flags: &[], exclusive: &[], args, action: Action::Local(what) }
 }
 
 const fn remote(
     name: &'static str,
     usage: &'static str,
     flags: &'static [Flag],
-    min_args: usize,
+    args: RangeInclusive<usize>,
     run: fn(&mut CommandCall<'_>) -> Result<(), CommandError>,
 ) -> Command {
-    Command { name, usage, flags, exclusive: &[], min_args, action: Action::Remote(run) }
+    Command { name, usage, flags, exclusive: &[], args, action: Action::Remote(run) }
 }
 
 const QUOTAS: &[&str] = &["n", "b", "N", "B"];
@@ -132,66 +140,66 @@ pub(super) const COMMANDS: &[Command] = &[
         "addWatch",
         "[-m mode] path # optional mode is one of [PERSISTENT, PERSISTENT_RECURSIVE] - default is PERSISTENT_RECURSIVE",
         &[valued("m")],
-        1,
+        1..=1,
         watches::add_watch,
     ),
-    remote("addauth", "scheme auth", &[], 1, sessions::add_auth),
-    local("close", "", 0, Local::Close),
-    remote("config", "[-c] [-w] [-s]", &[switch("c"), switch("w"), switch("s")], 0, ensemble::config),
-    local("connect", "host:port", 0, Local::Connect),
+    remote("addauth", "scheme auth", &[], 1..=2, sessions::add_auth),
+    local("close", "", 0..=0, Local::Close),
+    remote("config", "[-c] [-w] [-s]", &[switch("c"), switch("w"), switch("s")], 0..=0, ensemble::config),
+    local("connect", "host:port", 0..=1, Local::Connect),
     remote(
         "create",
         "[-s] [-e] [-c] [-t ttl] path [data] [acl]",
         &[switch("s"), switch("e"), switch("c"), valued("t")],
-        1,
+        1..=3,
         nodes::create,
     ),
-    remote("delete", "[-v version] path", &[valued("v")], 1, nodes::delete),
-    remote("deleteall", "path [-b batch size]", &[valued("b")], 1, nodes::delete_all),
+    remote("delete", "[-v version] path", &[valued("v")], 1..=2, nodes::delete),
+    remote("deleteall", "path [-b batch size]", &[valued("b")], 1..=1, nodes::delete_all),
     Command {
         exclusive: QUOTAS,
         ..remote(
             "delquota",
             "[-n|-b|-N|-B] path",
             &[switch("n"), switch("b"), switch("N"), switch("B")],
-            1,
+            1..=1,
             quotas::delete,
         )
     },
-    remote("get", "[-s] [-w] path", &[switch("s"), switch("w"), switch("b"), switch("x")], 1, nodes::get),
-    remote("getAcl", "[-s] path", &[switch("s")], 1, acls::get),
-    remote("getAllChildrenNumber", "path", &[], 1, nodes::count),
-    remote("getEphemerals", "path", &[], 0, sessions::ephemerals),
-    local("help", "", 0, Local::Help),
-    local("history", "", 0, Local::History),
-    remote("listquota", "path", &[], 1, quotas::list),
-    remote("ls", "[-s] [-w] [-R] path", &[switch("s"), switch("w"), switch("R")], 1, nodes::list),
-    remote("ls2", "path", &[switch("w")], 1, nodes::list_with_stat),
-    local("printwatches", "on|off", 0, Local::PrintWatches),
-    local("quit", "", 0, Local::Quit),
+    remote("get", "[-s] [-w] path", &[switch("s"), switch("w"), switch("b"), switch("x")], 1..=2, nodes::get),
+    remote("getAcl", "[-s] path", &[switch("s")], 1..=1, acls::get),
+    remote("getAllChildrenNumber", "path", &[], 1..=1, nodes::count),
+    remote("getEphemerals", "path", &[], 0..=1, sessions::ephemerals),
+    local("help", "", 0..=1, Local::Help),
+    local("history", "", 0..=0, Local::History),
+    remote("listquota", "path", &[], 1..=1, quotas::list),
+    remote("ls", "[-s] [-w] [-R] path", &[switch("s"), switch("w"), switch("R")], 1..=2, nodes::list),
+    remote("ls2", "path", &[switch("w")], 1..=2, nodes::list_with_stat),
+    local("printwatches", "on|off", 0..=1, Local::PrintWatches),
+    local("quit", "", 0..=0, Local::Quit),
     remote(
         "reconfig",
         "[-s] [-v version] [[-file path] | [-members serverID=host:port1:port2;port3[,...]*]] | \
          [-add serverId=host:port1:port2;port3[,...]]* [-remove serverId[,...]*]",
         &[switch("s"), valued("v"), valued("file"), valued("members"), valued("add"), valued("remove")],
-        0,
+        0..=0,
         ensemble::reconfig,
     ),
-    local("redo", "cmdno", 1, Local::Redo),
+    local("redo", "cmdno", 1..=1, Local::Redo),
     remote(
         "removewatches",
         "path [-c|-d|-a] [-l]",
         &[switch("c"), switch("d"), switch("p"), switch("r"), switch("a"), switch("l")],
-        1,
+        1..=1,
         watches::remove,
     ),
-    remote("rmr", "path", &[valued("b")], 1, nodes::delete_all),
-    remote("set", "[-s] [-v version] path data", &[switch("s"), valued("v"), switch("b")], 2, nodes::set),
+    remote("rmr", "path", &[valued("b")], 1..=1, nodes::delete_all),
+    remote("set", "[-s] [-v version] path data", &[switch("s"), valued("v"), switch("b")], 2..=2, nodes::set),
     remote(
         "setAcl",
         "[-s] [-v version] [-R] path acl",
         &[switch("s"), valued("v"), switch("R")],
-        2,
+        2..=2,
         acls::set,
     ),
     Command {
@@ -200,14 +208,14 @@ pub(super) const COMMANDS: &[Command] = &[
             "setquota",
             "-n|-b|-N|-B val path",
             &[valued("n"), valued("b"), valued("N"), valued("B")],
-            0,
+            0..=1,
             quotas::set,
         )
     },
-    remote("stat", "[-w] path", &[switch("w")], 1, nodes::stat),
-    remote("sync", "path", &[], 1, nodes::sync),
-    remote("version", "", &[], 0, sessions::version),
-    remote("whoami", "", &[], 0, sessions::who_am_i),
+    remote("stat", "[-w] path", &[switch("w")], 1..=2, nodes::stat),
+    remote("sync", "path", &[], 1..=1, nodes::sync),
+    remote("version", "", &[], 0..=0, sessions::version),
+    remote("whoami", "", &[], 0..=0, sessions::who_am_i),
 ];
 
 #[cfg(test)]
@@ -242,10 +250,25 @@ mod tests {
     }
 
     #[test]
+    fn surplus_argument_is_refused() {
+        for line in [
+            "set /a two words",
+            "deleteall /a words",
+            "reconfig -members 1=a:1:2 words",
+            "create /a b world:anyone:r words",
+        ] {
+            let words = words(line);
+            let error = Command::named(&words[0]).unwrap().parse(&words[1..]).unwrap_err();
+            assert!(error.to_string().starts_with("Unexpected argument: words."), "{line}: {error}");
+        }
+    }
+
+    #[test]
     fn invalid_options_of_a_command_are_refused() {
         for (line, message) in [
             ("ls -x /", "Unrecognized option: -x"),
             ("getAcl -w /", "Unrecognized option: -w"),
+            ("reconfig -remove 2 -remove 3", "The option 'remove' was specified twice; give it once"),
             ("create -t", "Missing argument for option: t"),
             (
                 "setquota -N 200 -B 20000 /a",
