@@ -167,7 +167,7 @@ impl Knowledge {
 
     /// Returns whether the quorum of `leader` may start a second history. That is so if it contains one of these:
     ///
-    /// * An emptied server, while the leader neither has nor reaches any data.
+    /// * An emptied server, while the leader has no data, and [cannot know of any](looks_like_first_start).
     /// * An older image, while the leader does not reach the newest copy. The leader has no record that reveals it.
     /// * An emptied server whose earlier disk id the leader has never learned, while the leader does not reach the newest
     ///   copy. The leader cannot tell such a server from a new one.
@@ -181,7 +181,7 @@ impl Knowledge {
                 Some(Replacement::Copy(_)) | None => false,
                 Some(_) if !is_voter(*server) => false,
                 Some(Replacement::Emptied) if own.tip() == Zxid::ZERO => {
-                    !reaches_data(cluster, reach, leader)
+                    looks_like_first_start(cluster, reach, leader)
                 }
                 Some(Replacement::Emptied) if own.membership.disks.contains_key(server) => false,
                 Some(_) if self.is_known_image(cluster, *server) => false,
@@ -247,12 +247,13 @@ fn is_settled(cluster: &Cluster, leader: ServerId, epoch: Epoch) -> bool {
     own.epoch >= epoch.max(largest_epoch(cluster)) && !cluster.servers.values().any(is_rival)
 }
 
-/// Returns whether `server` reaches another server that has data.
-pub(super) fn reaches_data(cluster: &Cluster, reach: &Reach, server: ServerId) -> bool {
-    cluster
-        .servers
-        .iter()
-        .any(|(other, view)| view.durable.tip() > Zxid::ZERO && reach.reaches(server, *other))
+/// Returns whether an empty `server` cannot know of any data. A voter that it lists may be silent only if an operator has declared it new.
+pub(super) fn looks_like_first_start(cluster: &Cluster, reach: &Reach, server: ServerId) -> bool {
+    let is_declared_new = cluster.servers.get(&server).is_some_and(|view| !view.is_suspect);
+    let is_awaited =
+        |other| !is_declared_new && cluster.quorum_of(server).is_none_or(|quorum| quorum.is_voter(other));
+    let mut with_data = cluster.servers.iter().filter(|(_, view)| view.durable.tip() > Zxid::ZERO);
+    !with_data.any(|(other, _)| is_awaited(*other) || reach.reaches(server, *other))
 }
 
 /// Returns whether `server` is or reaches a voter that has the most recent history, with everything that is committed, and

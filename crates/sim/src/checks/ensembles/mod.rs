@@ -230,7 +230,8 @@ impl EnsemblesState {
     fn reason(&self, cluster: &Cluster, reach: &Reach, server: ServerId) -> Reason {
         let Some(view) = cluster.servers.get(&server) else { return Reason::None };
         if view.requested.tip() == Zxid::ZERO {
-            return if forks::reaches_data(cluster, reach, server) { Reason::None } else { Reason::Unaware };
+            let is_unaware = forks::looks_like_first_start(cluster, reach, server);
+            return if is_unaware { Reason::Unaware } else { Reason::None };
         }
         let Some(Replacement::Copy(copy)) = view.replacement else { return Reason::None };
         let newer: Vec<_> = self.all.iter().filter(|founded| founded.began > Some(copy.made)).collect();

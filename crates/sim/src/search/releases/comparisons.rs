@@ -1,7 +1,7 @@
 //! Worlds that test the comparison of the machines. Each server takes from milliseconds to minutes to hash and encode its state.
 //!
 //! An operator starts servers with a diverged build, and meanwhile changes the voters or restarts other servers. The healthy voters
-//! always remain a quorum. No healthy server may halt, which the invariant `NodeRuns` checks.
+//! remain a quorum, unless one of them is down while the diverged one starts. No healthy server may halt, which the invariant `NodeRuns` checks.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -124,7 +124,24 @@ impl Operator {
             true => Machines::new().with::<Forgetful<1>>(NAME),
             false => Machines::new().with::<Forgetful<2>>(NAME),
         };
+        let is_decisive =
+            voters.len() == 3 && diverged.is_subset(&voters) && 6 * self.longest_task < MAX_WAIT;
+        let absent = voters.difference(&diverged).min_by_key(|_| rng.next_u64());
+        let absent = absent.filter(|_| is_decisive && rng.chance(1, 2)).map(|server| self.server(*server));
+        absent.iter().for_each(SimServer::crash);
         self.install(&diverged, &build, true);
+        if let Some(absent) = absent {
+            world.sleep(MAX_WAIT + PATIENCE).await;
+            for server in &diverged {
+                if self.is_ready(*server).await {
+                    return Err(format!(
+                        "S{server} has diverged, but is ready while S{} is down",
+                        absent.id()
+                    ));
+                }
+            }
+            absent.restart();
+        }
         try_join(self.demand_halts(&diverged), self.disturb(&diverged, rng)).await?;
         self.install(&diverged, &healthy_build(), false);
         world.sleep(self.poll_interval()).await;

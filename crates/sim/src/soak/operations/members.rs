@@ -143,13 +143,18 @@ impl Operator<'_> {
         Ok(())
     }
 
-    pub(super) async fn go_from_one_to_three(&mut self) -> Outcome {
+    pub(super) async fn shrink_to_one(&mut self) -> Outcome {
         if self.members().len() > 1 {
             let stays = self.draw(true)?;
             let others: Vec<_> = self.members().into_iter().filter(|number| *number != stays).collect();
             self.change(List::new(), &others).await?;
             self.check().await?;
         }
+        Ok(())
+    }
+
+    pub(super) async fn go_from_one_to_three(&mut self) -> Outcome {
+        self.shrink_to_one().await?;
         let new = self.start_new((2, 0), &[]);
         self.change(new, &[]).await
     }

@@ -1,16 +1,17 @@
 //! Worlds in which an operator follows the manual. Each has one way to start the servers, and some operations.
 //!
-//! No fault of these worlds loses data, and each one ends. So nothing excuses an operation that does not complete.
+//! No random fault of these worlds loses data, and each one ends. So nothing excuses an operation that does not complete.
 //!
 //! | file | contents |
 //! |---|---|
 //! | `way`, `own_parts`, `release` | the program of a server: its settings, its own transport, and its machine |
 //! | `site`, `faults` | the hosts, and when faults hit them |
 //! | `operator` | the steps that operations share, and the checks between them |
-//! | `operation`, `members`, `restores` | the operations |
+//! | `operation`, `members`, `restores`, `mishaps` | the operations |
 
 mod faults;
 mod members;
+mod mishaps;
 mod operation;
 mod operator;
 mod own_parts;
@@ -67,7 +68,9 @@ impl Story {
     fn draw(seed: u64) -> Self {
         let rng = &mut SeededRng::seed_from_u64(seed ^ 0x4f70_6572_6174_6500);
         let way = Way::draw(rng);
-        let offered: Vec<_> = Operation::VARIANTS.iter().filter(|it| it.is_offered_by(way)).collect();
+        // A mishap tests another rule with each way to start, so some worlds have only those.
+        let all = if rng.chance(1, 4) { Operation::MISHAPS } else { Operation::VARIANTS };
+        let offered: Vec<_> = all.iter().filter(|it| it.is_offered_by(way)).collect();
         let count = 1 + rng.below(3);
         let mut draw_operation = |_| offered.get(rng.below(offered.len() as u64) as usize).map(|it| **it);
         Self {

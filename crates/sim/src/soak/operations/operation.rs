@@ -57,9 +57,16 @@ pub(super) enum Operation {
     RescueWithoutFounding,
     /// First beside the running servers, where the replicas must wait.
     MoveToSeeds,
+    /// The empty servers must wait for the silent one that has the data.
+    LoseMajority,
+    LoseAllData,
+    /// A changed `apply` or a renamed field, on all servers at once.
+    DeployFaultyBuild,
 }
 
 impl Operation {
+    pub(super) const MISHAPS: &[Self] = &[Self::LoseMajority, Self::LoseAllData, Self::DeployFaultyBuild];
+
     /// Returns whether a server that is started this way has the calls or settings that the operation needs.
     pub(super) fn is_offered_by(self, way: Way) -> bool {
         let has_list = !way.has_seeds();
@@ -67,7 +74,7 @@ impl Operation {
             Self::ChangeSecret => !matches!(way.parts, Parts::OwnTransport | Parts::Node),
             Self::SwitchListing | Self::AddVoterAndKeepLists | Self::AddVoterWithoutAddress => has_list,
             Self::SetVoters | Self::EndPreviousSession => way.parts != Parts::Node,
-            Self::RestoreOnObserver => has_list,
+            Self::RestoreOnObserver | Self::LoseAllData => has_list,
             Self::RescueWithoutFounding => !has_list,
             Self::MoveToSeeds => has_list && way.parts != Parts::OwnTransport,
             _ => true,
@@ -108,6 +115,9 @@ impl Operator<'_> {
             Operation::Recover => self.recover().await,
             Operation::RescueWithoutFounding => self.rescue_without_founding().await,
             Operation::MoveToSeeds => self.move_to_seeds().await,
+            Operation::LoseMajority => self.lose_majority().await,
+            Operation::LoseAllData => self.lose_all_data().await,
+            Operation::DeployFaultyBuild => self.deploy_faulty_build().await,
         }
     }
 
@@ -188,11 +198,17 @@ impl Operator<'_> {
         Ok(())
     }
 
-    async fn release_machine(&mut self) -> Outcome {
+    /// Rolls the first release of the machine out, unless the servers have one.
+    pub(super) async fn add_machine(&mut self) -> Outcome {
         if self.settings.release.is_none() {
             self.roll_out(|settings| settings.release = Some(Release::First)).await?;
             self.await_machine(1).await?;
         }
+        Ok(())
+    }
+
+    pub(super) async fn release_machine(&mut self) -> Outcome {
+        self.add_machine().await?;
         if self.settings.release == Some(Release::First) {
             self.roll_out(|settings| settings.release = Some(Release::Converting)).await?;
             self.await_machine(2).await?;

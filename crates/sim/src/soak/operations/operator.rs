@@ -9,7 +9,7 @@ use quorate::types::SeededRng;
 
 use super::release::Release;
 use super::site::{Process, Site};
-use super::way::{Entry, List, Settings, host_name, roles};
+use super::way::{Entry, List, Settings, Way, host_name, roles};
 use super::{Story, TICK};
 
 /// How long the operator waits for one step.
@@ -61,8 +61,7 @@ impl<'a> Operator<'a> {
     /// Starts the ensemble and carries out the operations. Then the ensemble must survive the loss of its leader, and a restart.
     pub(super) async fn work(&mut self, story: &Story) -> Outcome {
         self.settings.list = self.new_servers(story.servers);
-        self.start_all();
-        self.check().await.map_err(|what| format!("at the start, {what}"))?;
+        self.start_first().await.map_err(|what| format!("at the start, {what}"))?;
         self.deploy(|settings| settings.may_found = false);
         for operation in &story.operations {
             self.site.note(|| format!("{operation:?}"));
@@ -73,6 +72,20 @@ impl<'a> Operator<'a> {
         self.end_faults().await;
         self.lose_leader().await.map_err(|what| format!("without the leader, {what}"))?;
         self.restart_all().await.map_err(|what| format!("after a restart of all, {what}"))
+    }
+
+    /// Starts a new ensemble. With a `zoo.cfg`, the first three of five voters must not need the others.
+    async fn start_first(&self) -> Outcome {
+        let members = self.members();
+        let first = if self.settings.way == Way::BINARY && self.size().0 == 5 { 3 } else { members.len() };
+        let (first, later) = members.split_at(first);
+        for group in [first, later] {
+            group.iter().for_each(|number| self.site.start(*number, &self.settings));
+            for number in group {
+                self.ready(*number).await?;
+            }
+        }
+        self.check().await
     }
 
     /// Returns a list of so many voters and observers, on hosts that were never used.

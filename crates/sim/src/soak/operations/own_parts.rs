@@ -29,6 +29,10 @@ impl Stores {
     pub(super) fn open(&self, dir: &str) -> MemoryStorage {
         self.0.lock().entry(dir.to_owned()).or_insert_with(MemoryStorage::with_lost_data).clone()
     }
+
+    pub(super) fn replace(&self, dir: &str, storage: MemoryStorage) {
+        self.0.lock().insert(dir.to_owned(), storage);
+    }
 }
 
 /// Starts the links that a `TcpTransport` has, on the network of the hosts.

@@ -10,33 +10,35 @@ use quorate::storage::{FileStorageOptions, IfEmpty, MemoryStorage};
 use quorate::types::ServerId;
 
 use super::CLUSTER;
+use super::mishaps::WATCHED;
 use super::operator::{Operator, Outcome};
 use super::site::Process;
 use super::way::{BACKUP, Listing, Parts, SESSION_MAX, Settings, Way};
 use crate::soak::deployment::Deployment as _;
 
-/// How long replicas are watched that must not found an ensemble.
-const WATCHED: Duration = Duration::from_secs(10);
-
 /// A backup, and the acknowledged writes that it must have.
-struct Saved {
+pub(super) struct Saved {
     file: Vec<u8>,
     writes: BTreeSet<u64>,
 }
 
 impl Operator<'_> {
-    /// Restores a backup on new hosts. With a fixed list, only one voter or one observer gets it.
     pub(super) async fn restore_backup(&mut self, on_voter: bool) -> Outcome {
         let saved = self.save(false).await?;
+        self.restore_on_new_hosts(&saved, on_voter).await
+    }
+
+    /// With a fixed list, only one voter or one observer gets the backup.
+    pub(super) async fn restore_on_new_hosts(&mut self, saved: &Saved, on_voter: bool) -> Outcome {
         self.end_ensemble(&saved.writes).await;
         self.settings.list = self.new_servers((3, u64::from(!on_voter)));
         if self.settings.way.has_seeds() {
-            return self.found_from(&saved).await;
+            return self.found_from(saved).await;
         }
         let number = self.draw(on_voter)?;
         self.start_all();
         self.site.wipe(number);
-        self.restore(number, &saved).await?;
+        self.restore(number, saved).await?;
         self.site.start(number, &self.settings);
         self.allow_faults();
         Ok(())
@@ -141,7 +143,7 @@ impl Operator<'_> {
     }
 
     /// Saves a backup of a running member, or rescues its directory.
-    async fn save(&mut self, is_rescue: bool) -> Outcome<Saved> {
+    pub(super) async fn save(&mut self, is_rescue: bool) -> Outcome<Saved> {
         let ((number, writes), dir) = (self.choose_source().await?, self.settings.dir.clone());
         if let Some(storage) = self.own_storage(number).filter(|_| is_rescue) {
             self.stop([number]).await;

@@ -14,7 +14,7 @@ fn servers_for(operation: Operation) -> (u64, u64) {
         Operation::FromOneToThree => (1, 0),
         Operation::PromoteObserver | Operation::Recover => (3, 1),
         Operation::Remove | Operation::RemoveOwnServer | Operation::RemoveAndAddAgain => (4, 0),
-        Operation::ShrinkByRollout => (5, 0),
+        Operation::ShrinkByRollout | Operation::LoseMajority => (5, 0),
         _ => (3, 0),
     }
 }

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate::hooks::{simulate_machines, simulated_platform};
+use quorate::hooks::{bootstrap_as_with_zoo_cfg, simulate_machines, simulated_platform};
 use quorate::node::Node;
 use quorate::peer::{Ensemble, Limits, PeerConfig, Timing};
 use quorate::service::BoxError;
@@ -88,6 +88,9 @@ pub(super) struct Settings {
 }
 
 impl Way {
+    /// How the binary starts with a `zoo.cfg`.
+    pub(super) const BINARY: Self = Self { list: Listing::Config, parts: Parts::Node };
+
     /// Returns all combinations that the library accepts.
     pub(super) fn all() -> impl Iterator<Item = Self> {
         let parts = [Parts::Usual, Parts::Http, Parts::OwnStorage, Parts::OwnTransport, Parts::Node];
@@ -99,8 +102,8 @@ impl Way {
     }
 
     pub(super) fn draw(rng: &mut SeededRng) -> Self {
-        let usual = Self { list: Listing::Members, parts: Parts::Usual };
-        Self::all().min_by_key(|_| rng.next_u64()).unwrap_or(usual)
+        let is_binary = rng.chance(1, 8);
+        Self::all().min_by_key(|_| rng.next_u64()).filter(|_| !is_binary).unwrap_or(Self::BINARY)
     }
 
     pub(super) fn has_seeds(self) -> bool {
@@ -196,6 +199,9 @@ impl Settings {
         let (platform, mut config) = (simulated_platform().ok_or("this is no host")?, self.config(number)?);
         (config.timing, config.limits) = (timing(), limits());
         config.set_founds_when_all_are_new(self.may_found);
+        if self.may_found && self.way == Way::BINARY {
+            bootstrap_as_with_zoo_cfg(&mut config);
+        }
         config.set_waits_for_sync(self.waits_for_sync);
         self.drawn.of_server(number).apply_to(&mut config);
         self.release.into_iter().for_each(|release| config.set_machines(release.machines()));

@@ -1,7 +1,7 @@
 //! Decides whether anything could have prevented a second ensemble.
 //!
-//! Replicas without data that reach nobody else look exactly like the first replicas of a service. So a second founding is
-//! excused, unless its first member could reach a *witness*: a replica of the other ensemble.
+//! Replicas without data whose seeds name nobody else look exactly like the first replicas of a service. So a second founding is
+//! excused, unless there is a *witness*: a replica of the other ensemble that the seeds of its first member name, or that it could reach.
 
 use std::time::Duration;
 
@@ -80,10 +80,14 @@ pub(super) fn witnessed(
     let undisturbed = founder.disturbed_until.max(other.disturbed_until);
     let reached = undisturbed.max(other_start + conditions.name_lag);
     let was_there_first = reached <= own_start;
+    // Whether it answers makes no difference. But an earlier process of the founder may have promised itself before it was listed.
+    let was_listed =
+        founder.process.number == 1 && (other_start + conditions.name_lag).max(*member_since) <= own_start;
     // The later one of two first members reaches the earlier one during its whole founding.
     let came_later =
         other.process.is_first_founder && undisturbed.max(own_start + conditions.name_lag) <= other_start;
     let notice_time = NOTICE_TIME + 4 * conditions.name_latency;
     let was_noticed = reached <= now && reached.max(*member_since) + notice_time <= now;
-    (other.host.is_running() && (was_there_first || came_later || was_noticed)).then_some(cluster)
+    (other.host.is_running() && (was_there_first || was_listed || came_later || was_noticed))
+        .then_some(cluster)
 }

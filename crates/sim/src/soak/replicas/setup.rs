@@ -110,13 +110,16 @@ impl WorldSetup {
             services.iter_mut().for_each(|service| service.uses_host_names &= rng.chance(1, 4));
         }
         let addresses = pick(rng, [Addresses::New, Addresses::Kept, Addresses::Reused]);
-        // An outdated record of a reused address makes a seed lead to the neighbour. Only names keep the two apart then.
-        let may_lag = !has_neighbour || is_named;
         let conditions = Conditions {
             tick: millis(pick(rng, [5, 20, 50, 50, 50, 50, 50, 50])),
             addresses: if has_neighbour { Addresses::Reused } else { addresses },
             name_latency: millis(if rng.chance(1, 6) { pick(rng, [30, 400, 2_500]) } else { 0 }),
-            name_lag: millis(if may_lag && rng.chance(1, 8) { pick(rng, [200, 2_000]) } else { 0 }),
+            // An outdated record of a reused address makes a seed lead to the neighbour.
+            name_lag: millis(if rng.chance(1, if has_neighbour { 2 } else { 8 }) {
+                pick(rng, [200, 2_000])
+            } else {
+                0
+            }),
             machines_vanish: rng.chance(1, 3),
             has_clients_runtime: false,
         };

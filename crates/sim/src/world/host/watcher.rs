@@ -12,7 +12,7 @@ use quorate::types::{ClusterId, Now, Zxid};
 
 use super::checks::{EnsembleChecks, Run, Starting};
 use super::network::domain;
-use crate::checks::Probe;
+use crate::checks::{Probe, ServerEvent};
 use crate::disk::SimDisk;
 use crate::env::advice_for_machines;
 use crate::world::world::WeakWorld;
@@ -21,6 +21,8 @@ use crate::{Actor, Failure, World};
 #[derive(Default)]
 pub(super) struct Watcher {
     domains: Mutex<BTreeMap<String, Domain>>,
+    /// The hosts whose next process has a faulty machine.
+    pub(super) faulty: Mutex<BTreeSet<Actor>>,
 }
 
 #[derive(Default)]
@@ -48,6 +50,8 @@ struct ServerMonitor {
     run: Arc<Run>,
     probe: Probe,
     first_step: Once,
+    /// Whether its machine may have another state, and may halt the server.
+    is_faulty: bool,
     /// The last status in the trace: whether it served, its epoch, and what it had applied.
     noted: Mutex<[u64; 3]>,
 }
@@ -122,6 +126,7 @@ impl HostWatcher {
             run,
             probe,
             first_step: Once::new(),
+            is_faulty: world.inner().hosts.watcher.faulty.lock().contains(&self.actor),
             noted: Mutex::default(),
         }))
     }
@@ -130,7 +135,13 @@ impl HostWatcher {
 impl ServerMonitor {
     /// Returns the probe, unless the server has ended.
     fn probe(&self) -> Option<&Probe> {
-        self.first_step.call_once(|| self.checks.recovered(self.probe.server));
+        self.first_step.call_once(|| {
+            let Probe { server, checker, executor, .. } = &self.probe;
+            self.checks.recovered(*server);
+            if self.is_faulty {
+                checker.handle_event(executor.now(), *server, &ServerEvent::Flipped);
+            }
+        });
         (!self.run.has_ended()).then_some(&self.probe)
     }
 }
@@ -148,7 +159,9 @@ impl Monitor for ServerMonitor {
 
     fn output(&self, now: Now, output: &Output) {
         self.probe().inspect(|probe| probe.output(now, output));
-        if let (Output::Halt(Halt::Machine(error)), Some(world)) = (output, self.host.world.upgrade()) {
+        if let (Output::Halt(Halt::Machine(error)), Some(world)) = (output, self.host.world.upgrade())
+            && !self.is_faulty
+        {
             let what = format!("{} stopped by itself: {error}", self.host.name);
             world.inner().checker().fail(Failure::Violated { at: world.now(), invariant: "NodeRuns", what });
         }
@@ -169,6 +182,7 @@ impl Monitor for ServerMonitor {
             format!("{name} is server {server}: {role:?}, serving {serving}, epoch {epoch}, applied {applied}, votes {members:?}")
         });
         if status.serving
+            && !self.is_faulty
             && let Err((invariant, what)) = world.inner().hosts.watcher.check(name, &self.checks, status)
         {
             world.inner().checker().fail(Failure::Violated { at: world.now(), invariant, what });
