@@ -1,6 +1,7 @@
 //! A service in the simulator: hosts, the replicas that run on them, and its own machines.
 
 mod backlogs;
+mod changed_machines;
 mod chroots;
 mod demotion;
 mod deployments;

@@ -6,7 +6,7 @@ use futures::future::join_all;
 use futures::join;
 
 use quorate::peer::Limits;
-use quorate::recipes::{Lock, Semaphore};
+use quorate::recipes::{Barrier, Counter, DoubleBarrier, Lock, Queue, Semaphore};
 use quorate_sim::{World, WorldConfig};
 
 use super::support::{FEW_SEEDS, check, check_with, client_of, distant, short_lived_containers, writes_of};
@@ -82,5 +82,60 @@ fn parents_that_exceed_one_transaction_are_still_created() {
         let client = world.client();
         let leaf = client.create("/d".repeat(40), "").with_parents().await.unwrap();
         assert!(client.get("/d").await.unwrap().stat.czxid < leaf.stat.czxid);
+    });
+}
+
+#[test]
+fn what_is_stored_at_the_parent_of_a_lock_outlasts_the_lock() {
+    check_with(0..1, &short_lived_containers(), async |world: World| {
+        let client = world.client();
+        let mut guards = Vec::new();
+        for parent in ["/value", "/counter", "/barrier", "/unused"] {
+            guards.push(Lock::new(&client, format!("{parent}/lock")).unwrap().acquire().await.unwrap());
+        }
+        let counter = Counter::new(&client, "/counter").unwrap();
+        client.put("/value", "100").await.unwrap();
+        assert_eq!(counter.add(1).await.unwrap(), 1);
+        Barrier::new(&client, "/barrier").unwrap().create().await.unwrap();
+        drop(guards);
+        world.sleep(Duration::from_secs(10)).await;
+        assert!(client.exists("/unused").await.unwrap().is_none());
+        assert_eq!(client.get("/value").await.unwrap().bytes(), "100");
+        assert_eq!(counter.add(1).await.unwrap(), 2);
+        assert!(client.exists("/barrier").await.unwrap().is_some());
+    });
+}
+
+#[test]
+fn idle_queue_keeps_its_nodes_and_double_barrier_leaves_none() {
+    check_with(0..1, &short_lived_containers(), async |world: World| {
+        let client = world.client();
+        let queue = Queue::new(&client, "/queue").unwrap();
+        queue.put("item").await.unwrap();
+        queue.consumer().take().await.unwrap().done().await.unwrap();
+        let barrier = DoubleBarrier::new(&client, "/barrier", 1).unwrap();
+        barrier.enter().await.unwrap().leave().await.unwrap();
+        world.sleep(Duration::from_secs(10)).await;
+        assert_eq!(client.children("/queue").await.unwrap().names.len(), 2);
+        assert!(client.exists("/barrier").await.unwrap().is_none());
+        assert!(world.leader().await.status().unwrap().feature_level < 7, "0.1.9 can no longer run");
+    });
+}
+
+/// 0.1.9 creates the node of a double barrier without data, so its first write makes that node persistent.
+#[test]
+fn double_barrier_can_be_used_again_at_a_container_without_data() {
+    check_with(0..1, &short_lived_containers(), async |world: World| {
+        let client = world.client();
+        client.create("/barrier", "").container().without_data().await.unwrap();
+        for _ in 0..2 {
+            let barriers = [(); 2].map(|()| DoubleBarrier::new(&world.client(), "/barrier", 2).unwrap());
+            assert!(world.timeout(Duration::from_secs(1), barriers[0].enter()).await.is_none());
+            let members = join_all(barriers.iter().map(DoubleBarrier::enter)).await;
+            for left in join_all(members.into_iter().map(|member| member.unwrap().leave())).await {
+                left.unwrap();
+            }
+            world.sleep(Duration::from_secs(10)).await;
+        }
     });
 }
