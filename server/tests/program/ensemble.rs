@@ -1,5 +1,7 @@
+use std::path::Path;
+
 use super::client::Client;
-use super::harness::{TempDir, TestServer, wait_until};
+use super::harness::{TempDir, TestServer, run, wait_until};
 
 #[tokio::test]
 async fn ensemble_survives_sigkill_of_its_leader_without_data_loss() {
@@ -47,6 +49,35 @@ async fn ensemble_survives_sigkill_of_its_leader_without_data_loss() {
 
     for server in &mut servers {
         assert_eq!(server.terminate().await, Some(0), "{}", server.log());
+    }
+}
+
+#[tokio::test]
+async fn two_new_servers_of_three_name_the_third_and_wait_unless_they_are_declared_new() {
+    let dir = TempDir::new();
+    let mut servers = TestServer::three(&dir, "");
+    servers[..2].iter_mut().for_each(TestServer::run);
+    for server in &servers[..2] {
+        server.until_get("/health/ready", 503, "so start server 3").await;
+        let (code, status) = run(&[Path::new("status"), &server.file]).await;
+        assert!(code != Some(0) && status.contains("`initialize`"), "{status}");
+    }
+    for server in &mut servers[..2] {
+        server.kill().await;
+        server.run_as_new();
+    }
+    assert_eq!(Client::connect(servers[0].client).await.create("/first", b"").await, Some(0));
+}
+
+#[tokio::test]
+async fn first_three_of_five_new_servers_elect_a_leader() {
+    let dir = TempDir::new();
+    let mut servers = TestServer::ensemble(&dir, &[""; 5], "");
+    servers[..3].iter_mut().for_each(TestServer::run);
+    assert_eq!(Client::connect(servers[0].client).await.create("/first", b"").await, Some(0));
+    for server in &mut servers[3..] {
+        server.run();
+        assert_eq!(server.mode().await, "follower");
     }
 }
 
@@ -195,7 +226,7 @@ async fn server_without_a_quorum_is_live_but_not_ready() {
     let (code, text) = servers[0].command("status").await;
     assert_eq!(code, Some(1), "{text}");
 
-    servers[1].run();
+    servers[1..].iter_mut().for_each(TestServer::run);
     servers[0].until_get("/health/ready", 200, "ready\n").await;
     assert_eq!(servers[0].terminate().await, Some(0));
 }
@@ -204,7 +235,7 @@ async fn server_without_a_quorum_is_live_but_not_ready() {
 async fn quorum_size_counts_voters_that_are_down() {
     let dir = TempDir::new();
     let mut servers = TestServer::three(&dir, "");
-    servers[..2].iter_mut().for_each(TestServer::run);
+    servers[..2].iter_mut().for_each(TestServer::run_as_new);
     for server in &servers[..2] {
         server.until_get("/health/ready", 200, "ready\n").await;
         let (_, text) = server.get("/metrics").await;

@@ -124,6 +124,12 @@ impl TestServer {
         self.run_with(&[]);
     }
 
+    /// Like `run`, for a new server that votes without waiting for all others.
+    pub(crate) fn run_as_new(&mut self) {
+        fs::write(self.data.join("initialize"), "").unwrap();
+        self.run();
+    }
+
     /// Like `run`, but passes `options` to `quorate server`.
     pub(crate) fn run_with(&mut self, options: &[&str]) {
         self.spawn(Command::new(PROGRAM), options);

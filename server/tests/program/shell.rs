@@ -44,7 +44,7 @@ async fn start_server() -> (TempDir, TestServer, String) {
 async fn read_only_shell_reads_from_a_server_without_a_quorum() {
     let dir = TempDir::new();
     let mut servers = TestServer::three(&dir, "readonlymode.enabled=true\n");
-    servers[0].run();
+    servers[0].run_as_new();
     assert_eq!(servers[0].mode().await, "read-only");
     let address = format!("127.0.0.1:{}", servers[0].client);
     let read = run(&address, &["-r", "ls", "/"]).await;
