@@ -6,6 +6,7 @@
 mod crashed;
 mod directories;
 mod fixed_lists;
+mod level_7;
 mod listing;
 mod lone;
 mod moved;

@@ -61,12 +61,15 @@ impl Place {
 
     /// Copies the directories of running servers, numbered from 1, to a new fixture.
     pub(crate) fn save(&self, servers: &[Server], out: &Path) {
-        assert!(!out.exists(), "{} already exists; later releases must open it unchanged", out.display());
-        for (number, server) in (1_u64..).zip(servers) {
-            let copy = out.join(server.node().server().number().to_string());
-            copy_files(&self.dir.join(number.to_string()), &copy);
-            shrink(&copy);
+        for (number, server) in (1..).zip(servers) {
+            self.save_one(number, &out.join(server.node().server().number().to_string()));
         }
+    }
+
+    pub(crate) fn save_one(&self, number: u64, out: &Path) {
+        assert!(!out.exists(), "{} already exists; later releases must open it unchanged", out.display());
+        copy_files(&self.dir.join(number.to_string()), out);
+        shrink(out);
     }
 }
 
