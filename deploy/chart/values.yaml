@@ -10,7 +10,7 @@ shrinkSeconds: 240
 # Pods that start while this is set run no server. Use them to restore a backup, or to take over ZooKeeper's data.
 paused: false
 
-# Set this once the ensemble has run. Then servers that have lost their volumes can never found a new ensemble.
+# Set this once the ensemble has run. Then the servers wait for a restore if all volumes are lost, and do not start empty.
 founded: false
 
 # `docker build .` builds the image. Push it to a registry of yours.
