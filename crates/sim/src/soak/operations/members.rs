@@ -147,6 +147,7 @@ impl Operator<'_> {
         if self.members().len() > 1 {
             let stays = self.draw(true)?;
             let others: Vec<_> = self.members().into_iter().filter(|number| *number != stays).collect();
+            self.wait_for_disk(stays).await?;
             self.change(List::new(), &others).await?;
             self.check().await?;
         }

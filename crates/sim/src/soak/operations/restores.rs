@@ -170,7 +170,7 @@ impl Operator<'_> {
     }
 
     /// Waits until the disk of a server has everything that the server has applied by now.
-    async fn wait_for_disk(&self, number: u64) -> Outcome {
+    pub(super) async fn wait_for_disk(&self, number: u64) -> Outcome {
         let status = async || self.site.ask(number, async |process| Ok(process.node.status().await?)).await;
         let applied = self.until(&status).await?.applied;
         self.until(async || match status().await?.logged {
