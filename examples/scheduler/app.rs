@@ -22,6 +22,8 @@ pub struct App {
     pub address: String,
     pub seeds: Vec<String>,
     pub secret: Vec<u8>,
+    /// Without it, no admin page shows nodes.
+    pub operator_password: Option<String>,
     /// Whether empty replicas may bootstrap a new ensemble.
     pub may_found: bool,
     /// How long the load balancer needs to notice that this replica is no longer ready.

@@ -8,9 +8,11 @@
 //!
 //! Behind a load balancer, set `DRAIN_SECONDS`. `LISTEN` is the address to bind, if that is not the first argument.
 //! If the address changes between starts, set `DATA_DIR`. Once the ensemble exists, set `MAY_FOUND=false` to disable bootstrapping.
+//! With `OPERATOR_PASSWORD`, the user `operator` can see the jobs and all other nodes at `/operators/`.
 
 mod app;
 mod forward;
+mod operators;
 mod service;
 
 use std::sync::Arc;
@@ -32,6 +34,7 @@ async fn main() -> Result<(), quorate::service::BoxError> {
         address,
         seeds: arguments.collect(),
         secret: std::fs::read("secret").map_err(|error| format!("the file `secret`: {error}"))?,
+        operator_password: std::env::var("OPERATOR_PASSWORD").ok().filter(|password| !password.is_empty()),
         may_found: std::env::var("MAY_FOUND")
             .map_or(Ok(true), |text| text.parse())
             .map_err(|_| "MAY_FOUND must be `true` or `false`")?,

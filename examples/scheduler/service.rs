@@ -26,7 +26,10 @@ pub async fn run(
     let (streams, admin) = (Streams::over_http("/quorum"), AdminService::new());
     let routes =
         axum::Router::new().route("/jobs/{name}", put(add).with_state((service.clone(), app.clone())));
-    let routes = routes.layer(DefaultBodyLimit::max(MAX_JOB_LEN)).layer(service.drain_layer());
+    let mut routes = routes.layer(DefaultBodyLimit::max(MAX_JOB_LEN)).layer(service.drain_layer());
+    if let Some(password) = &app.operator_password {
+        routes = routes.merge(crate::operators::routes(&admin, password));
+    }
     serve(routes.route_service("/quorum", streams.clone()).nest_service("/quorate/", admin.clone()));
     let builder = Server::builder(&app.dir).address(&app.address).seeds(&app.seeds).secret(&app.secret);
     // After a crash, the restarted process releases its predecessor's shards immediately, instead of after the session timeout.

@@ -4,6 +4,7 @@
 
 mod app;
 mod forward;
+mod operators;
 mod service;
 
 use std::collections::BTreeSet;
@@ -48,6 +49,7 @@ fn app_of(number: u64, ledger: &Shared<Ledger>) -> App {
         address: address_of(number),
         seeds: vec!["app:8080".into()],
         secret: vec![7; 32],
+        operator_password: None,
         may_found: true,
         drain_pause: Duration::from_millis(500),
         connect: CONNECT,

@@ -9,6 +9,7 @@ use quorate::node::{Monitor, Node, NodeConnector, NodeStopped};
 use quorate::peer::{Detail, Input, Output, Status};
 use quorate::{Now, Time};
 
+use crate::audience::Audience;
 use crate::browser::{BrowseError, Browser};
 use crate::facts::Facts;
 use crate::observe::{Counters, History};
@@ -25,8 +26,14 @@ const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
 /// Observes one server, and answers HTTP requests about it. It does not keep the server running. Cheap to clone.
 ///
 /// Create it before the server, so that health checks are answered while the server waits for the other replicas.
+///
+/// It shows no nodes, so you can mount it on a public port. [`showing_nodes`](Self::showing_nodes) returns a clone for operators.
 #[derive(Clone, Default)]
-pub struct AdminService(pub(crate) Arc<Observed>);
+pub struct AdminService {
+    pub(crate) observed: Arc<Observed>,
+    /// Who may be among its callers.
+    pub(crate) audience: Audience,
+}
 
 #[derive(Default)]
 pub(crate) struct Observed {
@@ -56,11 +63,20 @@ impl AdminService {
         Self::default()
     }
 
+    /// Returns a clone that also shows the tree, the sessions, the watches, and the jobs, shards and queues with their items.
+    ///
+    /// **Mount it behind your own authentication.** Its callers can read every node that no ACL protects, although they do not have
+    /// the server's `secret`.
+    #[must_use]
+    pub fn showing_nodes(&self) -> Self {
+        Self { observed: Arc::clone(&self.observed), audience: Audience::Operators }
+    }
+
     /// Returns the monitor that connects it to a server. Pass that to `ServerBuilder::monitor` or [`Node::start_monitored`].
     /// After a restart in the same process, pass it again; the counters continue.
     #[must_use]
     pub fn monitor(&self) -> Arc<dyn Monitor> {
-        Arc::clone(&self.0) as _
+        Arc::clone(&self.observed) as _
     }
 
     /// Returns whether the server [is ready](Node::is_ready), like `/health/ready`.
@@ -106,13 +122,13 @@ impl AdminService {
     /// Returns the counters of the server.
     #[must_use]
     pub fn counters(&self) -> &Counters {
-        &self.0.counters
+        &self.observed.counters
     }
 
     /// Returns the samples of the last ten minutes.
     #[must_use]
     pub fn history(&self) -> &History {
-        &self.0.history
+        &self.observed.history
     }
 
     /// Observes a running node whose monitor is `counters`. The caller [samples](Self::sample) it.
@@ -121,12 +137,12 @@ impl AdminService {
     pub fn of(node: &Node, counters: Arc<Counters>) -> Self {
         let observed = Observed { counters, ..Observed::default() };
         observed.attach(node.connector());
-        Self(Arc::new(observed))
+        Self { observed: Arc::new(observed), audience: Audience::Anyone }
     }
 
     #[doc(hidden)]
     pub fn sample(&self, now: Now, status: &Status) {
-        self.0.sample(now, status);
+        self.observed.sample(now, status);
     }
 
     #[doc(hidden)]
@@ -139,20 +155,20 @@ impl AdminService {
             now,
             up: now.time.since(started),
             status,
-            public_problems: public_texts(&node, &problems).await?,
+            public_problems: public_texts(&node, &problems, self.audience).await?,
             problems,
             not_serving: quorate::hooks::why_not_serving(&node).await.map(|(label, _)| label),
             resources: quorate::hooks::resources(&node).await,
             machines,
             inspection,
-            totals: self.0.counters.totals(),
+            totals: self.observed.counters.totals(),
         })
     }
 
     /// Waits until the server has applied everything that was acknowledged before this call.
     #[doc(hidden)]
     pub async fn sync(&self) -> Result<(), BrowseError> {
-        self.0.browser.sync(&self.server()?.0).await
+        self.observed.browser.sync(&self.server()?.0).await
     }
 
     pub(crate) async fn health(&self) -> Health {
@@ -186,11 +202,11 @@ impl AdminService {
 
     /// Returns whether no server has been started yet.
     pub(crate) fn is_starting(&self) -> bool {
-        self.0.server.lock().is_none()
+        self.observed.server.lock().is_none()
     }
 
     pub(crate) fn server(&self) -> Result<(Node, Time), NodeStopped> {
-        self.0
+        self.observed
             .server
             .lock()
             .as_ref()

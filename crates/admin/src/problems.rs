@@ -1,15 +1,18 @@
-//! The health problems, as the page may show them to anyone.
+//! The health problems, as the page may show them.
 
 use quorate::ZnodePath;
 use quorate::node::{Node, NodeStopped};
 use quorate::peer::EnsembleProblem;
 
+use crate::audience::Audience;
 use crate::work::nodes::{self, Access};
 
-/// Returns the texts of the problems, without protected paths, and without causes that can quote the application's data.
+/// Returns the texts of the problems, without the paths that `audience` may not see, and without causes, which can quote the
+/// application's data.
 pub(crate) async fn public_texts(
     node: &Node,
     problems: &[EnsembleProblem],
+    audience: Audience,
 ) -> Result<Vec<String>, NodeStopped> {
     use EnsembleProblem::{DeletedConfig, InvalidConfig, MachineNotSaved, VersionFails};
     let mut texts = Vec::new();
@@ -20,7 +23,7 @@ pub(crate) async fn public_texts(
             cause.clear();
         }
         if let InvalidConfig { path, .. } | DeletedConfig { path, .. } = &mut problem
-            && !is_public(node, path).await?
+            && (audience == Audience::Anyone || !is_public(node, path).await?)
         {
             "(protected)".clone_into(path);
         }

@@ -13,6 +13,7 @@ use serde_json::{Value, json};
 use tower_service::Service;
 
 use crate::admin::Health;
+use crate::audience::Audience;
 use crate::browser::BrowseError;
 use crate::{AdminService, api, work};
 
@@ -24,6 +25,42 @@ const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; c
 const SCRIPT: &str = concat!(include_str!("page/work.js"), include_str!("page/page.js"));
 
 const TEXT: &str = "text/plain; charset=utf-8";
+
+#[derive(Clone, Copy)]
+enum Route {
+    Page,
+    Style,
+    Script,
+    Metrics,
+    Live,
+    Ready,
+    Overview,
+    Lists,
+    Work,
+    Tree,
+    Largest,
+    Contenders,
+}
+
+const ROUTES: [(&str, Audience, Route); 12] = [
+    ("/", Audience::Anyone, Route::Page),
+    ("/page.css", Audience::Anyone, Route::Style),
+    ("/page.js", Audience::Anyone, Route::Script),
+    ("/metrics", Audience::Anyone, Route::Metrics),
+    ("/health/live", Audience::Anyone, Route::Live),
+    ("/health/ready", Audience::Anyone, Route::Ready),
+    ("/api/overview", Audience::Anyone, Route::Overview),
+    ("/api/facts", Audience::Operators, Route::Lists),
+    ("/api/work", Audience::Operators, Route::Work),
+    ("/api/tree", Audience::Operators, Route::Tree),
+    ("/api/largest", Audience::Operators, Route::Largest),
+    ("/api/contenders", Audience::Operators, Route::Contenders),
+];
+
+/// Returns the path of each route, and who may call it.
+pub fn routes() -> impl Iterator<Item = (&'static str, Audience)> {
+    ROUTES.into_iter().map(|(path, audience, _)| (path, audience))
+}
 
 /// Ignores the body of a request.
 impl<Body> Service<Request<Body>> for AdminService {
@@ -51,39 +88,45 @@ impl<Body> Service<Request<Body>> for AdminService {
 
 impl AdminService {
     async fn get(&self, uri: &Uri) -> Response<String> {
+        let Some((_, audience, route)) = ROUTES.into_iter().find(|(path, ..)| *path == uri.path()) else {
+            return respond(StatusCode::NOT_FOUND, TEXT, "");
+        };
+        if audience == Audience::Operators && self.audience == Audience::Anyone {
+            return failure(
+                StatusCode::FORBIDDEN,
+                "this route has no authentication, so it shows no nodes, sessions, jobs, shards or queues. To see them, mount \
+                 `AdminService::showing_nodes` behind your authentication, and open the page there",
+            );
+        }
         let query = form_urlencoded::parse(uri.query().unwrap_or_default().as_bytes());
         let path = query.filter(|(name, _)| name == "path").last().map_or("/".into(), |(_, path)| path);
-        let browser = &self.0.browser;
-        match uri.path() {
-            "/" => file("text/html; charset=utf-8", include_str!("page/page.html")),
-            "/page.css" => file("text/css; charset=utf-8", include_str!("page/page.css")),
-            "/page.js" => file("text/javascript; charset=utf-8", SCRIPT),
-            "/metrics" => metrics_response(self.metrics().await),
-            "/health/live" => match self.health().await {
+        let browser = &self.observed.browser;
+        match route {
+            Route::Page => file("text/html; charset=utf-8", include_str!("page/page.html")),
+            Route::Style => file("text/css; charset=utf-8", include_str!("page/page.css")),
+            Route::Script => file("text/javascript; charset=utf-8", SCRIPT),
+            Route::Metrics => metrics_response(self.metrics().await),
+            Route::Live => match self.health().await {
                 Health::Silent => health(Health::Silent),
                 // Also without a quorum: a restart would not help.
                 _ => respond(StatusCode::OK, TEXT, "live\n"),
             },
-            "/health/ready" => health(self.health().await),
-            "/api/overview" | "/api/facts" | "/api/tree" | "/api/largest" | "/api/contenders"
-            | "/api/work"
-                if self.is_starting() =>
-            {
+            Route::Ready => health(self.health().await),
+            _ if self.is_starting() => {
                 failure(StatusCode::SERVICE_UNAVAILABLE, "the server waits for the other replicas")
             }
-            "/api/overview" => json_response(self.facts(Detail::Counts).await.map(|facts| {
+            Route::Overview => json_response(self.facts(Detail::Counts).await.map(|facts| {
                 api::overview(&facts, &self.history().samples(), &facts.mode(false), &BTreeMap::new())
             })),
-            "/api/facts" => json_response(
+            Route::Lists => json_response(
                 self.facts(Detail::PublicLists).await.map(|facts| api::lists(&facts.inspection)),
             ),
-            "/api/work" => {
-                browsed(async { work::page::collect(&self.server()?.0, &self.0.answers).await }.await)
+            Route::Work => {
+                browsed(async { work::page::collect(&self.server()?.0, &self.observed.answers).await }.await)
             }
-            "/api/tree" => browsed(async { browser.node(&self.server()?.0, &path).await }.await),
-            "/api/largest" => browsed(async { browser.largest(&self.server()?.0, &path).await }.await),
-            "/api/contenders" => browsed(async { browser.contenders(&self.server()?.0, &path).await }.await),
-            _ => respond(StatusCode::NOT_FOUND, TEXT, ""),
+            Route::Tree => browsed(async { browser.node(&self.server()?.0, &path).await }.await),
+            Route::Largest => browsed(async { browser.largest(&self.server()?.0, &path).await }.await),
+            Route::Contenders => browsed(async { browser.contenders(&self.server()?.0, &path).await }.await),
         }
     }
 }

@@ -54,7 +54,7 @@ async fn health_follows_the_life_of_the_server() {
 
 #[tokio::test]
 async fn waiting_replica_is_not_reported_as_stopped() {
-    let admin = AdminService::new();
+    let admin = AdminService::new().showing_nodes();
     let (status, metrics) = ask(&admin, "GET", "/metrics").await;
     assert!(status == 200 && metrics.ends_with("\nserving 0\n"), "{status}: {metrics}");
     for path in ["/api/overview", "/api/facts", "/api/tree"] {
@@ -81,7 +81,7 @@ async fn counters_are_live() {
 
 #[tokio::test]
 async fn page_works_below_a_prefix_and_shows_only_public_nodes() {
-    let admin = AdminService::new();
+    let admin = AdminService::new().showing_nodes();
     let server = start(&admin, 1).await;
     let client = server.client().unwrap();
     client.put("/a b", "public").await.unwrap();
@@ -98,7 +98,7 @@ async fn page_works_below_a_prefix_and_shows_only_public_nodes() {
 #[test]
 fn page_shows_nodes_although_the_runtime_of_an_earlier_request_is_idle() {
     let runtime = || tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-    let (admin, first, second) = (AdminService::new(), runtime(), runtime());
+    let (admin, first, second) = (AdminService::new().showing_nodes(), runtime(), runtime());
     let _server = first.block_on(builder(&admin, 1).own_thread(true).start()).unwrap();
     for runtime in [&first, &second] {
         assert_eq!(runtime.block_on(ask(&admin, "GET", "/api/tree?path=/")).0, 200);
@@ -107,7 +107,7 @@ fn page_shows_nodes_although_the_runtime_of_an_earlier_request_is_idle() {
 
 #[test]
 fn page_names_the_remedy_if_there_is_no_runtime() {
-    let admin = AdminService::new();
+    let admin = AdminService::new().showing_nodes();
     let _server = futures::executor::block_on(builder(&admin, 1).start()).unwrap();
     let (status, body) = futures::executor::block_on(ask(&admin, "GET", "/api/tree?path=/"));
     assert!(status == 503 && body.contains("with_tokio"), "{status} {body}");

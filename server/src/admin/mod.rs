@@ -69,7 +69,7 @@ pub struct Admin {
     node: Node,
     service: Option<Service>,
     clock: Arc<dyn Clock>,
-    /// What an embedded server has too.
+    /// The routes that an embedded server has too. [`guard::check`] decides who may call them.
     common: quorate_admin::AdminService,
     other_servers: OtherServers,
     settings: ServerSettings,
@@ -92,7 +92,7 @@ impl Admin {
         tls: Option<Arc<ClientTls>>,
     ) -> Arc<Self> {
         Arc::new(Self {
-            common: quorate_admin::AdminService::of(&node, counters),
+            common: quorate_admin::AdminService::of(&node, counters).showing_nodes(),
             other_servers: OtherServers::new(
                 plan.server(),
                 settings.clients.plain.as_ref().map(|listen| listen.port),

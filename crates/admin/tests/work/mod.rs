@@ -1,5 +1,6 @@
 //! What the metrics and the page say about a service's work.
 
+mod audiences;
 mod queues;
 
 use std::future::pending;
@@ -19,7 +20,7 @@ async fn start<F>(set_up: impl FnMut(SessionScope) -> F + Send + 'static) -> (Ad
 where
     F: Future<Output = Result<(), BoxError>> + Send + 'static,
 {
-    let (admin, service) = (AdminService::new(), ServiceHandle::new());
+    let (admin, service) = (AdminService::new().showing_nodes(), ServiceHandle::new());
     let (builder, handle) = (builder(&admin, 1), service.clone());
     tokio::spawn(async move { handle.run(builder, pending(), set_up).await });
     until_shown(&admin, "/health/ready", &["ready\n"]).await;
@@ -180,7 +181,7 @@ async fn page_shows_problems_without_values_or_protected_paths() {
 
 #[tokio::test]
 async fn server_without_a_quorum_shows_no_work() {
-    let admin = AdminService::new();
+    let admin = AdminService::new().showing_nodes();
     let _server = builder(&admin, 3).start().await.unwrap();
     assert_eq!(ask(&admin, "GET", "/api/work").await.0, 503);
 }

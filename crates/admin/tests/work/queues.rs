@@ -39,7 +39,7 @@ struct Observed {
 
 impl Observed {
     async fn start() -> Self {
-        let admin = AdminService::new();
+        let admin = AdminService::new().showing_nodes();
         let clock = Arc::new(SetWall { system: SystemClock::new().unwrap(), millis: START.into() });
         let server = builder(&admin, 1).clock(clock.clone(), [1; 32]).start().await.unwrap();
         until_shown(&admin, "/health/ready", &["ready\n"]).await;

@@ -61,7 +61,7 @@ async fn main() -> Result<(), BoxError> {
         .route("/close", put(close))
         .with_state(service.clone())
         .route_service("/quorum", streams.clone())
-        .nest_service("/quorate/", admin.clone());
+        .nest_service("/quorate/", admin.showing_nodes());
     tokio::spawn(axum::serve(tokio::net::TcpListener::bind(address).await?, routes).into_future());
     let builder =
         Server::builder("data/quorate").address(address).seeds(seeds).secret(std::fs::read("secret")?);
