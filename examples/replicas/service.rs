@@ -60,7 +60,8 @@ pub async fn run(
         .seeds(&replica.seeds)
         .voters(3)
         .secret(&replica.secret)
-        .clients(&replica.clients)
+        // Anyone who can reach this port can change the data. Workers that have the secret do not need it.
+        .open_clients(&replica.clients)
         .session_timeout(Duration::from_secs(2))
         .monitor(admin.monitor());
     if let Some(zone) = &replica.zone {

@@ -129,7 +129,9 @@ fn random_select_replays_with_the_flag_and_says_so_without_it() {
 fn remote_client_fails_over_between_the_addresses_of_one_name() {
     check(0..3, async |world: World| {
         let replicas = [0, 1, 2].map(|number| {
-            Replica::with(&world, &format!("app-{number}.app"), |builder| builder.clients("0.0.0.0:2181"))
+            Replica::with(&world, &format!("app-{number}.app"), |builder| {
+                builder.open_clients("0.0.0.0:2181")
+            })
         });
         replicas[0].client().await.connected().await.unwrap();
         let writes = Arc::new(Mutex::new(0));
