@@ -4,28 +4,11 @@
 
 use std::net::IpAddr;
 
-use super::{ClientAuth, Clients, EnsembleServer, Listen, ServerSettings, printable};
+use super::{ClientAuth, Clients, Listen, ServerSettings, printable};
 
-/// Returns the warnings for the server with the line `own`, which opens the ports in `clients`.
-pub(super) fn warnings(
-    settings: &ServerSettings,
-    own: Option<&EnsembleServer>,
-    clients: &Clients,
-) -> impl Iterator<Item = String> {
-    [client_address(own, clients), admin_server(settings, clients), member_changes(settings)]
-        .into_iter()
-        .flatten()
-}
-
-/// In ZooKeeper, the client address in the server's own line overrides `clientPort`. Here it is the other way round.
-fn client_address(own: Option<&EnsembleServer>, clients: &Clients) -> Option<String> {
-    let listed = own?.line.client.as_ref()?.host.as_deref().filter(|host| !is_wildcard(host))?;
-    clients.plain.as_ref().filter(|plain| is_on_all_addresses(plain))?;
-    let listed = printable(listed);
-    Some(format!(
-        "clientPort opens the client port on all addresses, whereas ZooKeeper listens only at {listed}, the address in this server's \
-         `server.` line. Remove clientPort and clientPortAddress, or write clientPortAddress={listed}"
-    ))
+/// Returns the warnings for a server that opens the ports in `clients`.
+pub(super) fn warnings(settings: &ServerSettings, clients: &Clients) -> impl Iterator<Item = String> {
+    [admin_server(settings, clients), member_changes(settings)].into_iter().flatten()
 }
 
 /// The admin page shows the nodes that everyone may read. ZooKeeper shows data only to those who can connect as clients.

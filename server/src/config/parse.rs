@@ -10,12 +10,14 @@ use quorate_zookeeper::words::{Word, WordSet};
 
 use super::java::JavaFlags;
 use super::server_settings::{
-    BackupSettings, Clients, EnsembleServer, EnsembleSettings, FeatureSettings, Listen, PeerSecurity,
-    ServerSettings, StorageSettings, TimingSettings, TlsSettings,
+    BackupSettings, Clients, EnsembleServer, EnsembleSettings, FeatureSettings, PeerSecurity, ServerSettings,
+    StorageSettings, TimingSettings, TlsSettings,
 };
 use super::settings::{Settings, Spelling};
 use super::stores::{self, ClientTlsSettings};
-use super::{Entry, HostPort, Problem, Properties, Warning, admin, ensemble, flags, login};
+use super::{
+    ClientPort, Entry, HostPort, Listen, Problem, Properties, Warning, admin, ensemble, flags, login,
+};
 
 /// The default listen backlog. It is large because all clients connect at once when a server restarts. A client that
 /// does not fit into the backlog waits a whole second before it tries again.
@@ -154,27 +156,21 @@ fn limits(settings: &mut Settings, in_ensemble: bool) -> (u32, u32) {
 
 fn clients(settings: &mut Settings, servers: &BTreeMap<u64, EnsembleServer>) -> Clients {
     let host = settings.entry("clientPortAddress");
-    let port = settings.port("clientPort").filter(|port| *port != 0);
-    let in_server_lines = servers.values().any(|server| server.line.client.is_some());
-    let plain = match (port, &host) {
-        (Some(port), host) => Some(Listen { host: host.as_ref().map(|entry| entry.value.clone()), port }),
-        (None, Some(host)) if !in_server_lines => {
-            settings.problem(Problem::at(host, "clientPort is not set", "add clientPort=2181"));
-            None
-        }
-        (None, Some(host)) => {
-            let text = "clientPortAddress has no effect without clientPort: the client port is open at the address in this server's \
-                        `server.` line, or on all addresses if that line has only a port";
-            settings.warn(host, text);
-            None
-        }
-        (None, None) => None,
+    let plain_setting = ClientPort {
+        host: host.as_ref().map(|entry| entry.value.clone()),
+        port: settings.port("clientPort"),
     };
+    let plain = plain_setting.listen(None);
+    let in_server_lines = servers.values().any(|server| server.line.client.is_some());
+    if let (None, Some(host), false) = (plain_setting.port, &host, in_server_lines) {
+        settings.problem(Problem::at(host, "clientPort is not set", "add clientPort=2181"));
+    }
     let secure = secure(settings);
-    if plain.is_none() && secure.is_none() && !in_server_lines {
+    if plain.is_none() && secure.is_none() && (plain_setting.port.is_some() || !in_server_lines) {
         settings.warn_file("clientPort is not set, so clients cannot connect; add clientPort=2181");
     }
     Clients {
+        plain_setting,
         plain,
         secure,
         per_address: connection_limit(settings, "maxClientCnxns").unwrap_or(60),

@@ -9,6 +9,7 @@ use quorate::types::{HostPort, ServerLine};
 use quorate_zookeeper::words::WordSet;
 
 use super::admin::AdminSettings;
+use super::client_port::{ClientPort, Listen};
 use super::login::LoginSettings;
 use super::stores::{ClientTlsSettings, Stores};
 
@@ -156,7 +157,9 @@ impl PeerSecurity {
 /// The ports and limits for clients.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Clients {
-    /// `clientPort` and `clientPortAddress`.
+    /// What the file says about the port without TLS.
+    pub(crate) plain_setting: ClientPort,
+    /// Where the port without TLS is opened. In a [`ServerPlan`](super::ServerPlan), the server's own line counts too.
     pub plain: Option<Listen>,
     /// `secureClientPort` and `secureClientPortAddress`.
     pub secure: Option<Listen>,
@@ -182,15 +185,6 @@ pub struct Clients {
     pub watched_kib: Option<u32>,
     /// `maxClientIdentities`: how many identities one client may have, if set. Only quorate has this key.
     pub identities: Option<u32>,
-}
-
-/// An address to listen at.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Listen {
-    /// The host, or `None` for every address of the machine.
-    pub host: Option<String>,
-    /// The port.
-    pub port: u16,
 }
 
 /// The settings of the storage.

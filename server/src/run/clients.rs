@@ -16,7 +16,7 @@ use super::certificates::Certificates;
 use super::host::Host;
 use super::limits;
 use super::sockets::{bind_at, bind_dual_stack};
-use crate::config::{ClientAddress, Clients, Listen};
+use crate::config::{ClientAddress, ClientPort, Clients, Listen};
 use crate::error::RunError;
 use crate::security::login::{self, Logins};
 use crate::setup::Setup;
@@ -58,6 +58,7 @@ pub(super) struct PortRules {
     access: Arc<Access>,
     tls: Option<Arc<ClientTls>>,
     has_unified_port: bool,
+    plain_setting: ClientPort,
     backlog: u32,
 }
 
@@ -89,7 +90,15 @@ pub(super) fn rules(
     certificates.set_keytab(keytab);
     let has_unified_port = settings.tls.has_unified_port;
     let tls = settings.tls.clients.as_ref().map(|tls| certificates.acceptor("clients", tls)).transpose()?;
-    Ok(PortRules { options, access: Arc::new(access), tls, has_unified_port, backlog: clients.backlog })
+    let plain_setting = clients.plain_setting.clone();
+    Ok(PortRules {
+        options,
+        access: Arc::new(access),
+        tls,
+        has_unified_port,
+        plain_setting,
+        backlog: clients.backlog,
+    })
 }
 
 impl PortRules {
@@ -123,10 +132,9 @@ impl PortRules {
             let is_other = |new: &ClientAddress| {
                 new.port != configured && listed.as_ref().is_none_or(|old| old.port != new.port)
             };
-            let Some(ClientAddress { host, port }) = last.clone().filter(is_other) else { continue };
-            let bound =
-                bind_port("the client port in this server's `server.` line", Some(&Listen { host, port }))
-                    .await;
+            let Some(moved) = last.as_ref().filter(|new| is_other(new)) else { continue };
+            let listen = self.plain_setting.listen_at(moved.port, Some(moved));
+            let bound = bind_port("the client port in this server's `server.` line", Some(&listen)).await;
             match bound.and_then(|port| port.map(|port| self.start(&node, port, false)).transpose()) {
                 Ok(started) => _open = started.map(|(service, driver)| (service, tokio::spawn(driver))),
                 Err(failure) => tracing::error!("{failure}"),

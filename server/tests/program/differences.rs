@@ -147,13 +147,6 @@ async fn membership_changes_that_zookeeper_refuses_cause_a_warning() {
 async fn ports_that_are_more_open_than_in_zookeeper_cause_warnings() {
     let own_line = "server.1=127.0.0.1:2888:3888;127.0.0.1:2181\n";
     for (settings, expected) in [
-        (format!("clientPort=2181\n{own_line}"), Some("ZooKeeper listens only at 127.0.0.1")),
-        (format!("clientPort=2181\nclientPortAddress=127.0.0.1\n{own_line}"), None),
-        (own_line.to_owned(), None),
-        (
-            "clientPortAddress=127.0.0.1\nserver.1=127.0.0.1:2888:3888;2181".into(),
-            Some("no effect without clientPort"),
-        ),
         (format!("admin.serverAddress=0.0.0.0\n{own_line}"), Some("shows the data of nodes")),
         (
             format!("admin.serverAddress=0.0.0.0\nadmin.users=ann:xQJmxLMiHGwaqBvst5y6rkB6HQs=\n{own_line}"),

@@ -1,0 +1,53 @@
+//! Who gets in at the ports of a server. `logins.rs` has SASL, and `tests/interop/like_zookeeper.py` compares with ZooKeeper.
+
+use std::fs;
+use std::net::TcpStream;
+
+use super::harness::{TempDir, TestServer, free_ports, wait_until};
+
+/// Stands for the machine's address on the network.
+const OUTSIDE: &str = "127.0.0.2";
+
+fn is_open(host: &str, port: u16) -> bool {
+    TcpStream::connect((host, port)).is_ok()
+}
+
+/// Starts the only voter of an ensemble, with `settings` as its whole configuration of ports for clients. Its line ends with
+/// `listed`. In both, `PORT` stands for its client port. Returns its line without that end too.
+async fn voter(dir: &TempDir, settings: &str, listed: &str) -> (TestServer, String) {
+    let (mut server, [quorum, election]) = (TestServer::standalone(dir, ""), free_ports());
+    let (line, data) = (format!("server.1=127.0.0.1:{quorum}:{election}"), server.data.display());
+    let text = format!(
+        "dataDir={data}\ninitLimit=7200\nsyncLimit=7200\nstandaloneEnabled=false\nadmin.serverPort={}\n{line}{listed}\n{settings}",
+        server.admin
+    );
+    fs::write(&server.file, text.replace("PORT", &server.client.to_string())).unwrap();
+    fs::write(server.data.join("myid"), "1").unwrap();
+    server.run();
+    server.until_get("/health/ready", 200, "").await;
+    (server, line)
+}
+
+#[tokio::test]
+#[cfg(target_os = "linux")]
+async fn client_port_is_open_only_at_the_host_that_the_file_names() {
+    for (settings, listed, expected) in [
+        ("clientPort=PORT", ";127.0.0.1:PORT", [true, false]),
+        ("clientPortAddress=127.0.0.1", ";PORT", [true, false]),
+        ("clientPort=0", ";PORT", [false, false]),
+    ] {
+        let dir = TempDir::new();
+        let (server, _) = voter(&dir, settings, listed).await;
+        assert_eq!(["127.0.0.1", OUTSIDE].map(|host| is_open(host, server.client)), expected, "{settings}");
+    }
+}
+
+#[tokio::test]
+#[cfg(target_os = "linux")]
+async fn moved_client_port_keeps_the_configured_host() {
+    let (dir, [moved]) = (TempDir::new(), free_ports());
+    let (server, line) = voter(&dir, "clientPortAddress=127.0.0.1", ";PORT").await;
+    server.join(&format!("{line};{moved}")).await;
+    wait_until("the new port is open", || async { is_open("127.0.0.1", moved).then_some(()) }).await;
+    assert!(!is_open(OUTSIDE, moved));
+}
