@@ -8,7 +8,7 @@ use super::{ClientAuth, Clients, Listen, ServerSettings, printable};
 
 /// Returns the warnings for a server that opens the ports in `clients`.
 pub(super) fn warnings(settings: &ServerSettings, clients: &Clients) -> impl Iterator<Item = String> {
-    [admin_server(settings, clients), member_changes(settings)].into_iter().flatten()
+    admin_server(settings, clients).into_iter()
 }
 
 /// The admin page shows the nodes that everyone may read. ZooKeeper shows data only to those who can connect as clients.
@@ -30,17 +30,6 @@ fn admin_server(settings: &ServerSettings, clients: &Clients) -> Option<String> 
              ZooKeeper's shows no data. Set admin.users",
             printable(&address.to_string())
         )
-    })
-}
-
-/// quorate's own clients need only the permission, which `skipACL` gives to all of them.
-fn member_changes(settings: &ServerSettings) -> Option<String> {
-    let is_open =
-        settings.login.skips_acls && settings.ensemble.reconfig.is_none() && !settings.ensemble.standalone;
-    is_open.then(|| {
-        "with skipACL=yes, every client that uses quorate's own protocol can change the membership, whereas ZooKeeper refuses that \
-         without reconfigEnabled=true. Write reconfigEnabled=false"
-            .to_owned()
     })
 }
 

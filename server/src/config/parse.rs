@@ -65,6 +65,7 @@ fn server(settings: &mut Settings, dynamic: Option<&Properties>, java: &JavaFlag
     let data_dir = data_dir(settings).unwrap_or_default();
     let timing = timing(settings, !standalone);
     let clients = clients(settings, &servers);
+    let login = login::parse(settings, java);
     let ensemble = EnsembleSettings {
         security: peers(settings, &servers, standalone),
         servers,
@@ -75,10 +76,10 @@ fn server(settings: &mut Settings, dynamic: Option<&Properties>, java: &JavaFlag
             .number("clusterId", "a number", 0..=i64::MAX)
             .map_or(1, |(id, _)| id.unsigned_abs()),
         listen_on_all: settings.flag("quorumListenOnAllIPs").unwrap_or(false),
-        reconfig: settings.flag("reconfigEnabled"),
+        // quorate's own clients need only the permission, which `skipACL` gives to all of them.
+        reconfig: settings.flag("reconfigEnabled").or(login.skips_acls.then_some(false)),
     };
     check_election_algorithm(settings);
-    let login = login::parse(settings, java);
     ServerSettings {
         file: Arc::clone(settings.file()),
         text: settings.lines(),

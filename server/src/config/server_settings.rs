@@ -90,7 +90,7 @@ pub(crate) struct EnsembleSettings {
     pub(crate) security: PeerSecurity,
     /// `quorumListenOnAllIPs`.
     pub(crate) listen_on_all: bool,
-    /// `reconfigEnabled`, if set. ZooKeeper clients can change the members only if it is true, and quorate's own clients
+    /// `reconfigEnabled`, if set or implied by `skipACL`. ZooKeeper clients can change the members only if it is true, and quorate's own clients
     /// unless it is false. Both need the permission too.
     pub(crate) reconfig: Option<bool>,
 }

@@ -3,6 +3,9 @@
 use std::fs;
 use std::net::TcpStream;
 
+use quorate::ServerId;
+use quorate::peer::MemberChange;
+
 use super::harness::{TempDir, TestServer, free_ports, wait_until};
 
 /// Stands for the machine's address on the network.
@@ -50,4 +53,16 @@ async fn moved_client_port_keeps_the_configured_host() {
     server.join(&format!("{line};{moved}")).await;
     wait_until("the new port is open", || async { is_open("127.0.0.1", moved).then_some(()) }).await;
     assert!(!is_open(OUTSIDE, moved));
+}
+
+#[tokio::test]
+async fn skip_acl_opens_the_members_only_together_with_reconfig_enabled() {
+    for (reconfig, is_allowed) in [("", false), ("reconfigEnabled=true", true)] {
+        let (dir, [quorum, election]) = (TempDir::new(), free_ports());
+        let settings = format!("server.2=127.0.0.1:{quorum}:{election}:observer\nskipACL=yes\n{reconfig}");
+        let (server, _) = voter(&dir, &settings, ";127.0.0.1:PORT").await;
+        let client = quorate::Client::connect(&format!("127.0.0.1:{}", server.client)).await.unwrap();
+        let changed = client.change_members(MemberChange::remove([ServerId::new(2)])).await;
+        assert_eq!(changed.is_ok(), is_allowed, "{changed:?}");
+    }
 }

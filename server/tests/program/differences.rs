@@ -132,16 +132,6 @@ mod kerberos {
     }
 }
 
-#[tokio::test]
-async fn membership_changes_that_zookeeper_refuses_cause_a_warning() {
-    for (settings, expected) in
-        [("skipACL=yes\n", &["can change the membership"][..]), ("skipACL=yes\nreconfigEnabled=false\n", &[])]
-    {
-        let dir = TempDir::new();
-        assert_warns(TestServer::three(&dir, settings).remove(0), expected).await;
-    }
-}
-
 /// These servers are only checked, because they would listen on all addresses.
 #[tokio::test]
 async fn ports_that_are_more_open_than_in_zookeeper_cause_warnings() {
