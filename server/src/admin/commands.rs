@@ -8,6 +8,7 @@ use axum::routing::get;
 use axum::{Json, Router};
 use quorate::peer::{Ensemble, Role};
 use quorate::{SessionId, ZnodePath};
+use quorate_admin::parts::Audience::{self, Anyone, Operators};
 use quorate_admin::parts::by_path;
 use quorate_zookeeper::words::{ConnectionReport, VERSION, peer_state, version_line};
 use serde_json::{Map, Value, json};
@@ -16,38 +17,40 @@ use super::facts::Facts;
 use super::{Admin, metrics, settings};
 use crate::disk;
 
-/// All commands: the name, the aliases and a description.
-const COMMANDS: &[(&str, &[&str], &str)] = &[
-    ("configuration", &["conf", "config"], "the settings of this server"),
-    ("connections", &["cons"], "the connections of clients"),
-    ("dirs", &[], "the sizes of the directories, in bytes"),
-    ("dump", &[], "the sessions and their ephemeral nodes"),
-    ("environment", &["env", "envi"], "the program, the operating system and the machine"),
-    ("get_trace_mask", &["gtmk"], "always 0, because RUST_LOG decides what is logged"),
-    ("hash", &[], "the digest of the state, which is the same on all servers at the same zxid"),
+/// All commands: the name, the aliases, who may call it, and a description.
+const COMMANDS: &[(&str, &[&str], Audience, &str)] = &[
+    ("configuration", &["conf", "config"], Anyone, "the settings of this server"),
+    ("connections", &["cons"], Anyone, "the connections of clients"),
+    ("dirs", &[], Anyone, "the sizes of the directories, in bytes"),
+    ("dump", &[], Operators, "the sessions and their ephemeral nodes"),
+    ("environment", &["env", "envi"], Anyone, "the program, the operating system and the machine"),
+    ("get_trace_mask", &["gtmk"], Anyone, "always 0, because RUST_LOG decides what is logged"),
+    ("hash", &[], Anyone, "the digest of the state, which is the same on all servers at the same zxid"),
     (
         "initial_configuration",
         &["icfg"],
+        Anyone,
         "the settings that the server was started with, without their secrets",
     ),
-    ("is_read_only", &["isro"], "whether the server has no quorum and only serves reads"),
-    ("last_snapshot", &["lsnp"], "the newest snapshot on the disk"),
-    ("leader", &["lead"], "the leader"),
-    ("monitor", &["mntr"], "all metrics"),
-    ("observers", &["obsr"], "the observers of this leader"),
-    ("ruok", &[], "an empty reply, which shows that the server serves clients"),
-    ("server_stats", &["srvr"], "the statistics of this server"),
-    ("stats", &["stat"], "the statistics of this server and its connections"),
+    ("is_read_only", &["isro"], Anyone, "whether the server has no quorum and only serves reads"),
+    ("last_snapshot", &["lsnp"], Anyone, "the newest snapshot on the disk"),
+    ("leader", &["lead"], Anyone, "the leader"),
+    ("monitor", &["mntr"], Anyone, "all metrics"),
+    ("observers", &["obsr"], Anyone, "the observers of this leader"),
+    ("ruok", &[], Anyone, "an empty reply, which shows that the server serves clients"),
+    ("server_stats", &["srvr"], Anyone, "the statistics of this server"),
+    ("stats", &["stat"], Anyone, "the statistics of this server and its connections"),
     (
         "system_properties",
         &["sysp"],
+        Anyone,
         "the environment, and the settings as Java properties, without their secrets",
     ),
-    ("voting_view", &[], "the servers that vote"),
-    ("watches", &["wchc"], "the watched paths of each session"),
-    ("watches_by_path", &["wchp"], "the sessions that watch each path"),
-    ("watch_summary", &["wchs"], "the number of watches"),
-    ("zabstate", &[], "which phase of the protocol the server is in"),
+    ("voting_view", &[], Anyone, "the servers that vote"),
+    ("watches", &["wchc"], Operators, "the watched paths of each session"),
+    ("watches_by_path", &["wchp"], Operators, "the sessions that watch each path"),
+    ("watch_summary", &["wchs"], Anyone, "the number of watches"),
+    ("zabstate", &[], Anyone, "which phase of the protocol the server is in"),
 ];
 
 pub(super) fn router() -> Router<Arc<Admin>> {
@@ -57,8 +60,20 @@ pub(super) fn router() -> Router<Arc<Admin>> {
         .route("/commands/{name}", get(run))
 }
 
+/// Returns whether `requested` is a command that shows no path and no data of a node.
+pub(super) fn is_public(requested: &str) -> bool {
+    find(requested).is_some_and(|(_, audience)| audience == Anyone)
+}
+
+/// Returns the name and the audience of the command with this name or alias.
+fn find(requested: &str) -> Option<(&'static str, Audience)> {
+    let command =
+        COMMANDS.iter().find(|(name, aliases, ..)| *name == requested || aliases.contains(&requested));
+    command.map(|(name, _, audience, _)| (*name, *audience))
+}
+
 async fn list() -> Response {
-    let links = COMMANDS.iter().map(|(name, aliases, description)| {
+    let links = COMMANDS.iter().map(|(name, aliases, _, description)| {
         let aliases = if aliases.is_empty() { String::new() } else { format!(" ({})", aliases.join(", ")) };
         format!("<li><a href=\"/commands/{name}\">{name}</a>{aliases}: {description}</li>\n")
     });
@@ -68,14 +83,11 @@ async fn list() -> Response {
 }
 
 async fn run(State(admin): State<Arc<Admin>>, Path(requested): Path<String>) -> Response {
-    let command = COMMANDS
-        .iter()
-        .find(|(name, aliases, _)| *name == requested || aliases.contains(&requested.as_str()));
-    let Some((name, ..)) = command else {
+    let Some((name, _)) = find(&requested) else {
         return response(&requested, StatusCode::NOT_FOUND, Err(format!("Unknown command: {requested}")));
     };
     let needs_lists =
-        ["connections", "dump", "stats", "watches", "watches_by_path", "watch_summary"].contains(name);
+        ["connections", "dump", "stats", "watches", "watches_by_path", "watch_summary"].contains(&name);
     let facts =
         if needs_lists { Facts::collect_with_lists(&admin).await } else { Facts::collect(&admin).await };
     let facts = match facts {
@@ -94,10 +106,10 @@ async fn run(State(admin): State<Arc<Admin>>, Path(requested): Path<String>) -> 
         "zabstate",
         "dirs",
     ];
-    if !facts.status.serving && !facts.status.read_only && !always_available.contains(name) {
+    if !facts.status.serving && !facts.status.read_only && !always_available.contains(&name) {
         let error = "This ZooKeeper instance is not currently serving requests".to_owned();
         // As in ZooKeeper, `ruok` has the error only in its body. Liveness probes use its status, and readiness probes its body.
-        let status = if *name == "ruok" { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
+        let status = if name == "ruok" { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
         return response(name, status, Err(error));
     }
     response(name, StatusCode::OK, Ok(fields(&admin, &facts, name)))

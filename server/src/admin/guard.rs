@@ -14,6 +14,7 @@ use axum::serve::{IncomingStream, Listener};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use quorate::hooks::Stream;
+use quorate_admin::parts::{Audience, failure, routes};
 use quorate_zookeeper::ClientTls;
 use subtle::ConstantTimeEq as _;
 use tokio::net::TcpListener;
@@ -28,10 +29,8 @@ const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The first byte of a TLS connection.
 const TLS_HANDSHAKE: u8 = 0x16;
 
-/// The paths that show no names and no data of nodes.
-const HARMLESS: [&str; 7] =
-    ["/", "/page.", "/metrics", "/health/", "/members", "/api/overview", "/commands/"];
-const REVEALING_COMMANDS: [&str; 5] = ["dump", "watches", "watches_by_path", "wchc", "wchp"];
+/// The routes of the binary alone that show no path and no data of a node.
+const PUBLIC_ROUTES: [&str; 3] = ["/members", "/commands", "/commands/"];
 
 /// Accepts connections with TLS and without. The program's own commands use none, and have the key instead.
 pub(super) struct AdminListener {
@@ -102,7 +101,7 @@ impl Connected<IncomingStream<'_, AdminListener>> for Caller {
     }
 }
 
-/// Refuses a request that lacks TLS or a log-in. If clients must log in, the tree is not shown to anonymous callers either.
+/// Refuses a request that lacks TLS or a log-in. Nodes are shown only to callers who could also read them as clients.
 pub(super) async fn check(
     State(admin): State<Arc<Admin>>,
     ConnectInfo(caller): ConnectInfo<Caller>,
@@ -117,12 +116,11 @@ pub(super) async fn check(
         return (StatusCode::FORBIDDEN, "this admin server answers only over HTTPS\n").into_response();
     }
     if settings.users.is_empty() {
-        let has_certificate =
-            settings.tls.as_ref().is_some_and(|tls| tls.client_auth == crate::config::ClientAuth::Need);
-        if !has_certificate && !login.required_schemes.is_empty() && !is_harmless(request.uri().path()) {
-            return quorate_admin::parts::failure(
+        if !admin.settings.admin_shows_nodes(&admin.plan.clients) && !is_public(request.uri().path()) {
+            return failure(
                 StatusCode::FORBIDDEN,
-                "this server requires clients to log in, so this route is disabled until you set admin.users",
+                "this admin server has no log-in, and admits callers who cannot connect as clients, so it shows no nodes, sessions or \
+                 watches. To see them, set admin.users",
             )
             .into_response();
         }
@@ -143,11 +141,9 @@ pub(super) async fn check(
     (StatusCode::UNAUTHORIZED, challenge, "log in as one of admin.users\n").into_response()
 }
 
-fn is_harmless(path: &str) -> bool {
-    // A command's name may have escapes.
-    let is_revealing = |name: &str| name.contains('%') || REVEALING_COMMANDS.contains(&name);
-    HARMLESS
-        .iter()
-        .any(|start| if *start == "/" { path == "/" || path == "/commands" } else { path.starts_with(start) })
-        && !path.strip_prefix("/commands/").is_some_and(is_revealing)
+/// Returns whether a route shows no path and no data of a node. An unknown route is not public.
+fn is_public(path: &str) -> bool {
+    routes().any(|route| route == (path, Audience::Anyone))
+        || PUBLIC_ROUTES.contains(&path)
+        || path.strip_prefix("/commands/").is_some_and(super::commands::is_public)
 }

@@ -15,7 +15,7 @@
 //! authentication, so:
 //!
 //! * It listens on the loopback address unless another address is configured.
-//! * It shows only the data of nodes that everyone may read.
+//! * It shows only nodes that everyone may read, and none if its callers could not connect as clients.
 //! * On a loopback address it refuses requests whose `Host` is not a loopback host. Otherwise any web page could query
 //!   the admin server through the browser of a user on this machine.
 //!

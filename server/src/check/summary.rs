@@ -39,9 +39,9 @@ pub(super) fn lines(settings: &ServerSettings, logins: &Logins, hosts: &[String]
     if let Some(address) = &settings.admin.address {
         let admin = &settings.admin;
         let encrypted = if admin.forces_https { "is encrypted" } else { "answers without encryption" };
-        let needs_certificate = admin.tls.as_ref().is_some_and(|tls| tls.client_auth == ClientAuth::Need);
-        let callers = match (admin.users.is_empty(), needs_certificate) {
-            (true, false) => "need no log-in",
+        let callers = match (admin.users.is_empty(), admin.needs_certificate()) {
+            (true, false) if settings.admin_shows_nodes(&settings.clients) => "need no log-in",
+            (true, false) => "need no log-in, but see no nodes",
             (true, true) => "need a certificate",
             (false, false) => "need a password",
             (false, true) => "need a certificate and a password",

@@ -5,6 +5,7 @@ use std::net::TcpStream;
 
 use quorate::ServerId;
 use quorate::peer::MemberChange;
+use quorate_admin::parts::routes;
 
 use super::harness::{TempDir, TestServer, free_ports, wait_until};
 
@@ -65,4 +66,32 @@ async fn skip_acl_opens_the_members_only_together_with_reconfig_enabled() {
         let changed = client.change_members(MemberChange::remove([ServerId::new(2)])).await;
         assert_eq!(changed.is_ok(), is_allowed, "{changed:?}");
     }
+}
+
+#[tokio::test]
+#[cfg(target_os = "linux")]
+async fn admin_server_shows_no_nodes_to_callers_who_cannot_connect_as_clients() {
+    let dir = TempDir::new();
+    let mut server = TestServer::standalone(&dir, "admin.serverAddress=0.0.0.0\n");
+    server.run();
+    let client = quorate::Client::connect(&format!("127.0.0.1:{}", server.client)).await.unwrap();
+    client.create("/payroll", "confidential").ephemeral().await.unwrap();
+    let _watch = client.watch("/payroll").await.unwrap();
+
+    let list = server.get("/commands").await.1;
+    let commands = list.split('"').filter(|part| part.starts_with("/commands/"));
+    let others = ["/members", "/backup", "/api/sizes", "/commands/wchc", "/commands/%64ump"];
+    let mut closed = Vec::new();
+    for route in routes().map(|(route, _)| route).chain(commands).chain(others) {
+        let (status, text) = server.get(&format!("{route}?path=/payroll")).await;
+        assert!(!text.contains("payroll") && !text.contains("confidential"), "{route}: {text}");
+        if status == 403 {
+            assert!(text.contains("set admin.users"), "{text}");
+            closed.push(route.rsplit('/').next().unwrap());
+        }
+    }
+    let expected = "facts work tree largest contenders dump watches watches_by_path backup sizes wchc %64ump";
+    assert_eq!(closed.join(" "), expected);
+    assert!(server.wait_for_command("top").await.contains("/payroll"));
+    assert!(server.command("check").await.1.contains("need no log-in, but see no nodes"));
 }

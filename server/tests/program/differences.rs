@@ -132,28 +132,6 @@ mod kerberos {
     }
 }
 
-/// These servers are only checked, because they would listen on all addresses.
-#[tokio::test]
-async fn ports_that_are_more_open_than_in_zookeeper_cause_warnings() {
-    let own_line = "server.1=127.0.0.1:2888:3888;127.0.0.1:2181\n";
-    for (settings, expected) in [
-        (format!("admin.serverAddress=0.0.0.0\n{own_line}"), Some("shows the data of nodes")),
-        (
-            format!("admin.serverAddress=0.0.0.0\nadmin.users=ann:xQJmxLMiHGwaqBvst5y6rkB6HQs=\n{own_line}"),
-            None,
-        ),
-        ("admin.serverAddress=0.0.0.0\nclientPort=2181".into(), None),
-    ] {
-        let dir = TempDir::new();
-        let server = TestServer::standalone(&dir, "");
-        fs::write(&server.file, format!("dataDir={}\n{settings}", server.data.display())).unwrap();
-        let mut notes = notes(&server).await;
-        notes.retain(|note| !note.contains("runs standalone"));
-        assert_eq!(notes.len(), usize::from(expected.is_some()), "{settings}: {notes:?}");
-        assert!(notes.concat().contains(expected.unwrap_or_default()), "{settings}: {notes:?}");
-    }
-}
-
 #[tokio::test]
 async fn check_notes_an_election_timeout_that_is_too_long_for_common_sessions() {
     for (timing, expected) in [
