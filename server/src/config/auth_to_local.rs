@@ -8,7 +8,7 @@ pub(crate) struct Rules(Vec<Rule>);
 
 #[derive(Clone, Debug)]
 enum Rule {
-    /// `DEFAULT`: the first part of a name in the service's realm.
+    /// `DEFAULT`: the first part of a name in the default realm.
     Default,
     /// `RULE:[parts:format](filter)s/from/to/g`, in which all after the brackets is optional.
     Custom { parts: usize, format: String, filter: Option<Regex>, substitution: Option<Substitution> },
@@ -34,6 +34,7 @@ impl Rules {
     }
 
     /// Returns whether one of the rules is `DEFAULT`.
+    #[cfg(feature = "kerberos")]
     pub(crate) fn has_default(&self) -> bool {
         self.0.iter().any(|rule| matches!(rule, Rule::Default))
     }
@@ -44,8 +45,11 @@ impl Rules {
         not(any(test, feature = "kerberos")),
         expect(dead_code, reason = "only Kerberos has principals")
     )]
-    pub(crate) fn apply(&self, name: &[&str], own_realm: &str) -> Option<String> {
-        self.0.iter().find_map(|rule| rule.apply(name, own_realm)).filter(|short| !short.contains(['/', '@']))
+    pub(crate) fn apply(&self, name: &[&str], default_realm: &str) -> Option<String> {
+        self.0
+            .iter()
+            .find_map(|rule| rule.apply(name, default_realm))
+            .filter(|short| !short.contains(['/', '@']))
     }
 }
 
@@ -74,9 +78,12 @@ impl Rule {
         Some((Self::Custom { parts, format: format.to_owned(), filter, substitution }, rest))
     }
 
-    fn apply(&self, name: &[&str], own_realm: &str) -> Option<String> {
+    fn apply(&self, name: &[&str], default_realm: &str) -> Option<String> {
         let Self::Custom { parts, format, filter, substitution } = self else {
-            return name.get(1).filter(|_| name.first() == Some(&own_realm)).map(|first| (*first).to_owned());
+            return name
+                .get(1)
+                .filter(|_| name.first() == Some(&default_realm))
+                .map(|first| (*first).to_owned());
         };
         let text = fill(format, name).filter(|_| name.len().checked_sub(1) == Some(*parts))?;
         if filter.as_ref().is_some_and(|filter| !filter.is_match(&text)) {

@@ -133,12 +133,6 @@ fn surprise(settings: &Settings, flag: &Flag) -> Option<String> {
         let is_off = parse_flag(&flag.value.0) == Some(false);
         return (!is_off).then(|| format!("-D{name} has no effect: unlike ZooKeeper, {instead}"));
     }
-    if name == JAAS && settings.value(JAAS).is_some_and(|own| own != flag.value.0) {
-        return Some(format!(
-            "-D{name} is overridden by {file}, whereas ZooKeeper reads only the flag, so different users may be able to log in; remove \
-             one of the two"
-        ));
-    }
     if let Some(key) = key(&name) {
         let is_ignored_by_zookeeper = key != name && has(&UNPREFIXED, key) || ALSO_AS_FLAGS.contains(&key);
         return (is_ignored_by_zookeeper && !settings.has(key)).then(|| {

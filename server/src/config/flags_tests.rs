@@ -169,11 +169,6 @@ fn flag_that_does_not_do_what_it_seems_to_causes_a_warning_without_its_value() {
         ("", "zookeeper.tickTime", "has an effect only in zoo.cfg"),
         ("", "zookeeper.java.security.auth.login.config", "although ZooKeeper ignores it"),
         ("", "zookeeper.metricsProvider.className", "although ZooKeeper ignores it"),
-        (
-            "java.security.auth.login.config=/jaas",
-            "java.security.auth.login.config",
-            "ZooKeeper reads only the flag",
-        ),
         ("", "com.sun.net.ssl.checkRevocation", "accepts revoked certificates"),
         ("", "jdk.tls.server.protocols", "set ssl.enabledProtocols"),
     ] {

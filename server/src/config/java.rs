@@ -121,6 +121,11 @@ impl JavaFlags {
     }
 }
 
+/// Returns the file in the value of a security property, which may begin with a second `=`, and may be a URL.
+pub(crate) fn java_file(value: &str) -> PathBuf {
+    value.trim_start_matches('=').trim_start_matches("file:").into()
+}
+
 impl Flag {
     fn parse(word: &[Cell]) -> Option<Self> {
         let (first, written) = (word.first()?, text(word));

@@ -58,11 +58,6 @@ impl Settings {
         self.entries.contains_key(key)
     }
 
-    /// Returns the value of a setting, without marking it as used.
-    pub(super) fn value(&self, key: &str) -> Option<&str> {
-        self.entries.get(key).map(|entry| &*entry.value)
-    }
-
     /// Adds a setting that is not in the file.
     pub(super) fn add(&mut self, entry: Entry) {
         self.entries.insert(entry.key.clone(), entry);

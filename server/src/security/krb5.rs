@@ -1,27 +1,33 @@
-//! Finds the default Kerberos realm that ZooKeeper would use. quorate needs it only to warn of different identities.
+//! Finds the default Kerberos realm as Java does. quorate reads nothing else in `krb5.conf`.
 
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use crate::config::{Properties, Secret};
+use crate::error::RunError;
 use crate::input::{self, MAX_CONFIG_LEN};
 
 /// How many files are read at most, because a file may include itself.
 const MAX_FILES: usize = 64;
 
-/// Returns the path of `krb5.conf`. Java ignores the variable `KRB5_CONFIG`.
-pub(super) fn file(java: &BTreeMap<String, Secret>) -> PathBuf {
-    java.get("java.security.krb5.conf").map_or("/etc/krb5.conf", |path| &path.0).into()
-}
-
-/// Returns the default realm, or `None` if neither a Java property nor a readable `krb5.conf` names one.
-pub(super) fn default_realm(java: &BTreeMap<String, Secret>) -> Option<String> {
+/// Returns the default realm, or `None` if neither a Java property nor `krb5.conf` names one. Java ignores the variable `KRB5_CONFIG`.
+///
+/// Fails if a property names a `krb5.conf` that cannot be read. The machine's own file may be missing.
+pub(super) fn default_realm(java: &BTreeMap<String, Secret>) -> Result<Option<String>, RunError> {
     if let Some(realm) = java.get("java.security.krb5.realm") {
-        return Some(realm.0.clone());
+        return Ok(Some(realm.0.clone()));
+    }
+    let named = java.get("java.security.krb5.conf").map(|path| Path::new(&path.0));
+    if let Some(file) = named
+        && !(file.is_file() && input::read(file, MAX_CONFIG_LEN).is_ok())
+    {
+        let cause = "-Djava.security.krb5.conf names this file, but it cannot be read. Without its default_realm, a namesake in a \
+                     different realm could get a user's identity. Make the file readable, or set -Djava.security.krb5.realm";
+        return Err(RunError::Unusable { file: file.to_owned(), cause: cause.to_owned() });
     }
     let mut files_left = MAX_FILES;
-    realm_in(&file(java), &mut files_left)
+    Ok(realm_in(named.unwrap_or(Path::new("/etc/krb5.conf")), &mut files_left))
 }
 
 /// Returns the first `default_realm` in a file or in those that it includes.
@@ -81,7 +87,7 @@ mod tests {
         fs::write(parts.join("b.conf"), "[libdefaults]\ndefault_realm = INCLUDED").unwrap();
         let mut java =
             BTreeMap::from([("java.security.krb5.conf".to_owned(), Secret(main.display().to_string()))]);
-        assert_eq!(default_realm(&java), None);
+        assert!(default_realm(&java).is_err());
         for (text, realm) in [
             ("[libdefaults]\r\n# default_realm = OLD\r\n\tdefault_realm=\"A.B\"\r\n", Some("A.B")),
             ("[appdefaults]\ndefault_realm = OTHER\n", None),
@@ -89,9 +95,9 @@ mod tests {
             (&format!("include {0}\ninclude {0}\ninclude /dev/zero", main.display()), None),
         ] {
             fs::write(&main, text).unwrap();
-            assert_eq!(default_realm(&java).as_deref(), realm, "{text}");
+            assert_eq!(default_realm(&java).unwrap().as_deref(), realm, "{text}");
         }
         java.insert("java.security.krb5.realm".to_owned(), Secret("FLAG".to_owned()));
-        assert_eq!(default_realm(&java).as_deref(), Some("FLAG"));
+        assert_eq!(default_realm(&java).unwrap().as_deref(), Some("FLAG"));
     }
 }

@@ -1,13 +1,13 @@
 //! Turns the settings for log-ins, and their JAAS file, into the rules of the client ports.
 
-use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use quorate_zookeeper::Access;
 
-use super::differences;
+#[cfg(feature = "kerberos")]
+use super::kerberos::add as with_kerberos;
 use crate::config::jaas::{self, Options, Property};
-use crate::config::{LoginSettings, Properties};
+use crate::config::{JAAS, LoginSettings, Properties, java_file};
 use crate::error::RunError;
 use crate::input::{self, MAX_STORE_LEN};
 
@@ -35,8 +35,6 @@ pub(crate) struct Logins {
 /// The keytab of a server.
 pub(crate) struct Keytab {
     pub(crate) file: PathBuf,
-    /// The realms of the keys with which the server starts.
-    realms: BTreeSet<String>,
     /// Reads the file again. On error, the old keys stay in use.
     pub(crate) reload: Box<dyn Fn() -> Result<(), RunError> + Send>,
 }
@@ -55,8 +53,9 @@ pub(crate) fn read(settings: &LoginSettings, mut warn: impl FnMut(String)) -> Re
     let Some((file, section)) = &settings.jaas else { return Ok(Logins { access, users: 0, keytab: None }) };
     let property = |name: &str| settings.properties.get(name).map(|value| value.0.clone());
     let options = read_jaas(file, section, &property)?.unwrap_or_default();
+    check_flag(settings, file, section, &options, &property)?;
     let users = options.iter().filter_map(|(name, password)| Some((name.strip_prefix("user_")?, password)));
-    let users: Vec<_> =
+    let mut users: Vec<_> =
         users.chain(settings.super_password.iter().map(|password| ("super", &password.0))).collect();
     let unusable = |cause| RunError::Unusable { file: file.clone(), cause };
     let mut keytab = None;
@@ -65,6 +64,15 @@ pub(crate) fn read(settings: &LoginSettings, mut warn: impl FnMut(String)) -> Re
             let file = Path::new(file.strip_prefix("file:").unwrap_or(file));
             let (with, used) = with_kerberos(access, settings, file, principal)?;
             (access, keytab) = (with, Some(used));
+            // With the principal `*`, ZooKeeper does not use Kerberos, and so accepts passwords.
+            if principal != "*" && !users.is_empty() {
+                warn(
+                    "as in ZooKeeper, a server with a keytab accepts no passwords; remove the `user_` options from the JAAS file, and \
+                     any SASLAuthenticationProvider.superPassword"
+                        .to_owned(),
+                );
+                users.clear();
+            }
         }
         (None, None) if users.is_empty() => {
             let error = unusable(format!(
@@ -82,61 +90,34 @@ pub(crate) fn read(settings: &LoginSettings, mut warn: impl FnMut(String)) -> Re
             )));
         }
     }
-    let names = users.iter().map(|(name, _)| *name).collect();
-    let realms = keytab.as_ref().map(|keytab| &keytab.realms);
-    differences::warnings(settings, &options, &names, realms).into_iter().for_each(warn);
     let access = users.iter().fold(access, |access, (name, password)| access.with_user(*name, *password));
     Ok(Logins { access, users: users.len(), keytab })
 }
 
-#[cfg(feature = "kerberos")]
-fn with_kerberos(
-    access: Access,
+/// Fails if a Java flag names another JAAS file than `file`, and its `section` does not have the same `options`. ZooKeeper reads only
+/// the flag's file, so `file` may have passwords that were revoked long ago.
+fn check_flag(
     settings: &LoginSettings,
-    keytab: &Path,
-    principal: &str,
-) -> Result<(Access, Keytab), RunError> {
-    use quorate_zookeeper::{Kerberos, KeytabError};
-    let unusable = |file: &Path, error: KeytabError| RunError::Unusable {
-        file: file.to_owned(),
-        cause: error.to_string(),
-    };
-    let keys = input::read(keytab, MAX_STORE_LEN)?;
-    let mut service = Kerberos::new(&keys, principal).map_err(|error| unusable(keytab, error))?;
-    if settings.removes_host {
-        service = service.without_host();
+    file: &Path,
+    section: &str,
+    options: &Options,
+    property: Property<'_>,
+) -> Result<(), RunError> {
+    let Some(other) = settings.properties.get(JAAS).map(|value| java_file(&value.0)) else { return Ok(()) };
+    if other == file {
+        return Ok(());
     }
-    if settings.removes_realm {
-        service = service.without_realm();
-    }
-    if let Some(rules) = settings
-        .name_rules
-        .as_deref()
-        .and_then(|rules| crate::config::auth_to_local::Rules::parse(rules).ok())
-    {
-        service = service.with_short_names(move |name, own_realm| rules.apply(name, own_realm));
-    }
-    let (access, file) = (access.with_kerberos(service.clone()), keytab.to_owned());
-    let reload = move || {
-        service.replace_keytab(&input::read(&file, MAX_STORE_LEN)?).map_err(|error| unusable(&file, error))
+    let difference = match read_jaas(&other, section, property).map(Option::unwrap_or_default) {
+        Ok(others) if others == *options => return Ok(()),
+        Ok(_) => format!("has a different section {section:?}"),
+        Err(error) => format!("cannot be compared with it ({error})"),
     };
-    Ok((
-        access,
-        Keytab { file: keytab.to_owned(), realms: realms(&keys, principal), reload: Box::new(reload) },
-    ))
-}
-
-/// Returns the realms in which `principal` has a key.
-#[cfg(feature = "kerberos")]
-fn realms(keytab: &[u8], principal: &str) -> BTreeSet<String> {
-    use quorate_zookeeper::{Kerberos, KeytabError};
-    // No principal has this name, so the error lists all that the keytab has.
-    let Err(KeytabError::NoKey(owners)) = Kerberos::new(keytab, "@") else { return BTreeSet::new() };
-    let realm_if_used = |owner: &String| {
-        let (name, realm) = owner.rsplit_once('@')?;
-        ["*", name, owner].contains(&principal).then(|| realm.to_owned())
-    };
-    owners.iter().filter_map(realm_if_used).collect()
+    let cause = format!(
+        "the setting {JAAS} names this file, but the flag -D{JAAS} names {}, which {difference}. ZooKeeper reads only the flag, so \
+         outdated passwords could log in. Remove the setting or the flag",
+        other.display()
+    );
+    Err(RunError::Unusable { file: file.to_owned(), cause })
 }
 
 #[cfg(not(feature = "kerberos"))]

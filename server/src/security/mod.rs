@@ -1,8 +1,10 @@
 //! Reads the files that the settings for TLS and for log-ins name.
 
 pub(crate) mod chain;
-mod differences;
 mod jks;
+#[cfg(feature = "kerberos")]
+mod kerberos;
+#[cfg(feature = "kerberos")]
 mod krb5;
 pub(crate) mod login;
 pub(crate) mod stores;

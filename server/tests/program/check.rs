@@ -58,3 +58,40 @@ async fn report_names_its_sources_and_ends_with_the_protections() {
     }
     assert!(code == Some(0) && !text.contains("hunter2"), "{text}");
 }
+
+#[tokio::test]
+async fn check_notes_an_election_timeout_that_is_too_long_for_common_sessions() {
+    for (timing, expected) in [
+        ("tickTime=2000\nmaxSessionTimeout=40000", Some("only after 10s")),
+        ("tickTime=500\nmaxSessionTimeout=4000", Some("below 10s")),
+        ("tickTime=500\nmaxSessionTimeout=40000", None),
+        ("tickTime=2000\nminSessionTimeout=40000", None),
+    ] {
+        let dir = TempDir::new();
+        let server = TestServer::three(&dir, &format!("syncLimit=5\n{timing}\n")).remove(0);
+        let note = server
+            .command("check")
+            .await
+            .1
+            .lines()
+            .find(|line| line.contains("a silent leader"))
+            .map(str::to_owned);
+        assert_eq!(note.is_some(), expected.is_some(), "{timing}: {note:?}");
+        assert!(note.unwrap_or_default().contains(expected.unwrap_or_default()), "{timing}");
+    }
+}
+
+#[tokio::test]
+async fn log_names_the_optional_settings_that_are_on() {
+    let dir = TempDir::new();
+    let mut server = TestServer::standalone(&dir, "answerBeforeLocalSync=true\n");
+    fs::write(
+        dir.0.join("java.env"),
+        "JVMFLAGS='-Dzookeeper.keepClientsDuringElection=true -DleaderGivesWay=true'",
+    )
+    .unwrap();
+    let line = "these optional settings are on: answerBeforeLocalSync, keepClientsDuringElection\n";
+    for text in [server.command("check").await.1, server.run_until_started().await.unwrap()] {
+        assert!(text.contains(line) && text.contains("-DleaderGivesWay has no effect"), "{text}");
+    }
+}

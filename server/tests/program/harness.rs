@@ -124,6 +124,19 @@ impl TestServer {
         self.run_with(&[]);
     }
 
+    /// Like `run`, but waits until the server has started or has exited. Returns its log, as an error if it has exited.
+    pub(crate) async fn run_until_started(&mut self) -> Result<String, String> {
+        self.run();
+        loop {
+            let has_exited = self.child.as_mut().unwrap().try_wait().unwrap().is_some();
+            match self.log() {
+                log if has_exited => return Err(log),
+                log if log.contains("the server is running") => return Ok(log),
+                _ => sleep(POLL).await,
+            }
+        }
+    }
+
     /// Like `run`, for a new server that votes without waiting for all others.
     pub(crate) fn run_as_new(&mut self) {
         fs::write(self.data.join("initialize"), "").unwrap();

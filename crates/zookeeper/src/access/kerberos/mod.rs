@@ -48,6 +48,7 @@ const NO_LAYER: u8 = 1;
 pub struct Kerberos {
     shared: Arc<AssertUnwindSafe<Shared>>,
     principal: String,
+    default_realm: Option<String>,
     keeps_host: bool,
     keeps_realm: bool,
     short_name: Option<Arc<AssertUnwindSafe<ShortName>>>,
@@ -78,7 +79,14 @@ impl Kerberos {
     pub fn new(keytab: &[u8], principal: &str) -> Result<Self, KeytabError> {
         let shared = Shared { keys: RwLock::new(keytab::read(keytab, principal)?), seen: Mutex::default() };
         let (shared, principal) = (Arc::new(AssertUnwindSafe(shared)), principal.to_owned());
-        Ok(Self { shared, principal, keeps_host: true, keeps_realm: true, short_name: None })
+        Ok(Self {
+            shared,
+            principal,
+            default_realm: None,
+            keeps_host: true,
+            keeps_realm: true,
+            short_name: None,
+        })
     }
 
     /// Uses the keys in this keytab from now on, also in all clones.
@@ -91,8 +99,21 @@ impl Kerberos {
         Ok(())
     }
 
+    /// Returns the realms of the keys in use.
+    #[must_use]
+    pub fn realms(&self) -> BTreeSet<String> {
+        self.shared.keys.read().iter().map(|(owner, _)| owner.realm.clone()).collect()
+    }
+
+    /// Sets the realm whose names are shortened, like `default_realm` in `krb5.conf`. Without this call, it is the realm of the keys.
+    /// If they are in several realms, there is none.
+    #[must_use]
+    pub fn with_default_realm(self, realm: impl Into<String>) -> Self {
+        Self { default_realm: Some(realm.into()), ..self }
+    }
+
     /// Replaces the first part of clients' names, like ZooKeeper's `auth_to_local`. `rules` gets the realm and the one or two
-    /// parts of a name, and the realm of the service. If it returns `None`, the client keeps its whole name.
+    /// parts of a name, and the default realm, which is empty if there is none. If it returns `None`, the client keeps its whole name.
     #[must_use]
     pub fn with_short_names(
         self,
@@ -101,13 +122,13 @@ impl Kerberos {
         Self { short_name: Some(Arc::new(AssertUnwindSafe(Box::new(rules)))), ..self }
     }
 
-    /// Leaves the host out of the identities of clients in the service's realm, or of those with a short name.
+    /// Leaves the host out of the identities of clients in the default realm, or of those with a short name.
     #[must_use]
     pub fn without_host(self) -> Self {
         Self { keeps_host: false, ..self }
     }
 
-    /// Leaves the realm out of the identities of clients in the service's realm, or of those with a short name.
+    /// Leaves the realm out of the identities of clients in the default realm, or of those with a short name.
     #[must_use]
     pub fn without_realm(self) -> Self {
         Self { keeps_realm: false, ..self }
@@ -131,8 +152,7 @@ impl Kerberos {
         }
         self.remember(now, proof.time, authenticator.bytes)
             .map_err(|why| format!("the log-in of {client:?} {why}"))?;
-        let (user, key) =
-            (self.user(client, &service), proof.key.clone().unwrap_or_else(|| ticket.key.clone()));
+        let (user, key) = (self.user(client), proof.key.clone().unwrap_or_else(|| ticket.key.clone()));
         let mut exchange = Exchange { user, key, sequence: proof.sequence, has_offered: false };
         let token = if wants_reply { proof.reply(&ticket.key) } else { exchange.offer() };
         Ok((exchange, token.ok_or("the server's response could not be encrypted")?))
@@ -175,17 +195,24 @@ impl Kerberos {
 
     /// Returns the id for ACLs. Unless a rule shortens it, a client of another realm keeps its whole name, so that it cannot
     /// pass for a local one.
-    fn user(&self, client: &Principal, service: &Principal) -> String {
+    fn user(&self, client: &Principal) -> String {
+        let default_realm = self.default_realm.clone().or_else(|| self.only_realm());
         let name: Vec<_> = [&client.realm].into_iter().chain(&client.names).map(String::as_str).collect();
         let short = match &self.short_name {
             _ if client.names.len() > 2 => None,
-            Some(rules) => rules(&name, &service.realm),
-            None => client.names.first().filter(|_| client.realm == service.realm).cloned(),
+            Some(rules) => rules(&name, default_realm.as_deref().unwrap_or_default()),
+            None if default_realm.as_ref() == Some(&client.realm) => client.names.first().cloned(),
+            None => None,
         };
         let Some(short) = short else { return client.text(client.names.len(), true) };
         let names = [short].into_iter().chain(client.names.iter().skip(1).cloned()).collect();
         let shortened = Principal { names, realm: client.realm.clone() };
         shortened.text(if self.keeps_host { 2 } else { 1 }, self.keeps_realm)
+    }
+
+    fn only_realm(&self) -> Option<String> {
+        let mut realms = self.realms();
+        if realms.len() == 1 { realms.pop_first() } else { None }
     }
 }
 

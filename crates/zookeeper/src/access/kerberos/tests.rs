@@ -80,6 +80,18 @@ fn only_names_of_the_own_realm_are_shortened() {
 }
 
 #[test]
+fn namesake_outside_the_default_realm_keeps_its_whole_name() {
+    let short = || service().with_default_realm("THERE").without_host().without_realm();
+    assert_eq!(log_in(&short(), &GOOD.token(), 2).unwrap(), "ann/pc@HERE");
+    assert_eq!(log_in(&short(), &Attempt { realm: "THERE", ..GOOD }.token(), 2).unwrap(), "ann");
+
+    let entry = [&b"\0\x01\0\x05THERE\0\x02zk"[..], &[0; 9], b"\0\x12\0\x20", &[3; 32]].concat();
+    let two_realms = [&keytab()[..], &(entry.len() as u32).to_be_bytes(), &entry].concat();
+    let ambiguous = Kerberos::new(&two_realms, "*").unwrap().without_host().without_realm();
+    assert_eq!(log_in(&ambiguous, &GOOD.token(), 2).unwrap(), "ann/pc@HERE");
+}
+
+#[test]
 fn rules_shorten_the_names_of_other_realms_too() {
     let rules =
         |name: &[&str], own: &str| (name == ["THERE", "ann", "pc"]).then(|| format!("guest-of-{own}"));
