@@ -19,7 +19,7 @@ use crate::console;
 use crate::error::RunError;
 use crate::run::check_own_name;
 use crate::security::stores::{Pem, read_authorities, unmarked_authorities};
-use crate::security::{login, trial};
+use crate::security::{java_flags, login, trial};
 use crate::setup::{self, Setup};
 
 /// A session timeout that many clients ask for. It is kazoo's default.
@@ -104,6 +104,7 @@ impl Report {
         problems.iter().for_each(|problem| self.problem(problem));
         warnings.iter().for_each(|warning| self.note(warning));
         self.check_timing(&settings);
+        self.check(java_flags::check(&settings));
         let logins = login::read(&settings.login, |text| self.note(text));
         let logins = self.check(logins);
         if let Some(logins) = &logins {

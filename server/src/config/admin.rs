@@ -74,7 +74,14 @@ pub(super) fn parse(settings: &mut Settings, algorithm: DigestAlgorithm) -> Admi
         ));
     }
     let client_auth = if needs_certificate.is_some() { ClientAuth::Need } else { ClientAuth::None };
-    let tls = has_tls.and(stores).map(|stores| ClientTlsSettings::new(stores, client_auth));
+    let protocols = settings.list("ssl.enabledProtocols");
+    // `ssl.ciphersuites` does not apply, because it may not fit the key of the certificate for the other servers.
+    let tls = has_tls.and(stores).map(|stores| ClientTlsSettings {
+        stores,
+        client_auth,
+        protocols,
+        suites: Vec::new(),
+    });
     AdminSettings { address, tls, forces_https, users }
 }
 

@@ -31,21 +31,6 @@ const OPENING_IN_THE_FILE: [&str; 2] = ["quorumListenOnAllIPs", "reconfigEnabled
 /// The settings that ZooKeeper reads only from its file, but for which quorate accepts a flag. They open a port.
 const ALSO_AS_FLAGS: [&str; 1] = ["metricsProvider.className"];
 
-/// The properties with which the JVM itself refuses some clients of ZooKeeper, each with what happens here instead.
-const ENFORCED_BY_JAVA: [(&str, &str); 5] = [
-    ("com.sun.net.ssl.checkRevocation", "quorate accepts revoked certificates"),
-    ("java.security.manager", "quorate accepts connections that the security policy forbids"),
-    ("java.security.properties", "quorate accepts algorithms and certificates that this file disables"),
-    (
-        "jdk.tls.server.cipherSuites",
-        "quorate accepts other cipher suites too, unless you set ssl.ciphersuites",
-    ),
-    (
-        "jdk.tls.server.protocols",
-        "quorate accepts both TLS 1.2 and TLS 1.3, unless you set ssl.enabledProtocols",
-    ),
-];
-
 /// The settings that can remove a protection, unless their value is false.
 const RELAXING: [&str; 13] = [
     "4lw.",
@@ -129,9 +114,10 @@ pub(super) fn add(settings: &mut Settings, java: &JavaFlags) {
 /// The warning omits the value, which may be a password.
 fn surprise(settings: &Settings, flag: &Flag) -> Option<String> {
     let (name, file) = (printable(&flag.name), settings.file());
-    if let Some((_, instead)) = ENFORCED_BY_JAVA.iter().find(|(property, _)| *property == name) {
-        let is_off = parse_flag(&flag.value.0) == Some(false);
-        return (!is_off).then(|| format!("-D{name} has no effect: unlike ZooKeeper, {instead}"));
+    if name == "java.security.manager" && !["allow", "disallow"].contains(&&*flag.value.0) {
+        return Some(format!(
+            "-D{name} has no effect, so quorate accepts connections that the security policy forbids"
+        ));
     }
     if let Some(key) = key(&name) {
         let is_ignored_by_zookeeper = key != name && has(&UNPREFIXED, key) || ALSO_AS_FLAGS.contains(&key);

@@ -169,8 +169,7 @@ fn flag_that_does_not_do_what_it_seems_to_causes_a_warning_without_its_value() {
         ("", "zookeeper.tickTime", "has an effect only in zoo.cfg"),
         ("", "zookeeper.java.security.auth.login.config", "although ZooKeeper ignores it"),
         ("", "zookeeper.metricsProvider.className", "although ZooKeeper ignores it"),
-        ("", "com.sun.net.ssl.checkRevocation", "accepts revoked certificates"),
-        ("", "jdk.tls.server.protocols", "set ssl.enabledProtocols"),
+        ("", "java.security.manager", "the security policy forbids"),
     ] {
         let text = warnings(lines, &format!("-D{name}=hunter2"));
         assert!(text.starts_with("JVMFLAGS:1: ") && text.contains(expected), "{name}: {text}");
@@ -183,10 +182,33 @@ fn flag_that_does_not_do_what_it_seems_to_causes_a_warning_without_its_value() {
         "-Dzookeeper.server.principal=zk",
         "-Dzookeeper.sasl.client=false",
         "-Dapp.dataDir=/app",
-        "-Dcom.sun.net.ssl.checkRevocation=false",
+        "-Dcom.sun.net.ssl.checkRevocation=true",
     ] {
         assert_eq!(warnings("", flag), "", "{flag}");
     }
     let ignored = parse("", &[("JVMFLAGS", "-DkeepClientsDuringElection=true")]);
     assert!(ignored.problems.is_empty() && !ignored.settings.features.keeps_clients);
+}
+
+#[test]
+fn flag_that_restricts_tls_is_refused_unless_the_file_repeats_it_or_it_restricts_nothing() {
+    let flags = "-Dcom.sun.net.ssl.checkRevocation=true -Djdk.tls.server.protocols=TLSv1.3 \
+                 -Djdk.tls.server.cipherSuites=TLS_AES_256_GCM_SHA384 -Djava.security.properties==/java.security";
+    let stores = "ssl.keyStore.location=/own.pem\nssl.trustStore.location=/ca.pem";
+    let tls = &format!("secureClientPort=2281\n{stores}");
+    for (lines, expected) in [
+        (stores, ""),
+        (tls, "checkRevocation protocols cipherSuites properties"),
+        (&format!("{tls}\nssl.clientAuth=none\nssl.enabledProtocols=TLSv1.3"), "cipherSuites"),
+        (&format!("{tls}\nssl.ciphersuites=TLS_AES_256_GCM_SHA384"), "checkRevocation protocols"),
+        (&format!("{stores}\nadmin.forceHttps=true"), "protocols properties"),
+        (&format!("{stores}\nadmin.forceHttps=true\nssl.enabledProtocols=TLSv1.3"), ""),
+    ] {
+        let parsed = parse(lines, &[("JVMFLAGS", flags)]);
+        assert_eq!(parsed.problems, [], "the other commands must still work");
+        let refused =
+            parsed.settings.tls.java_restrictions.iter().filter_map(|it| it.problem.setting.as_ref());
+        let names: Vec<_> = refused.filter_map(|flag| flag.rsplit('.').next()).collect();
+        assert_eq!(names.join(" "), expected, "{lines}");
+    }
 }

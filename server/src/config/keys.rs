@@ -212,10 +212,7 @@ const WITHOUT_EFFECT: &[(&str, &str)] = &[
         "ssl.hostnameVerification",
         "as in ZooKeeper by default, host names in client certificates are not checked",
     ),
-    (
-        "ssl.protocol",
-        "clients may use both TLS 1.2 and TLS 1.3 unless you set ssl.enabledProtocols, whereas ZooKeeper may accept only this version",
-    ),
+    ("ssl.protocol", "clients may use both TLS 1.2 and TLS 1.3 unless you set ssl.enabledProtocols"),
     ("ssl.quorum.allowReverseDnsLookup", "addresses are never looked up"),
     ("ssl.quorum.ciphersuites", "TLS 1.3 is used, with all of its cipher suites"),
     ("ssl.quorum.clientHostnameVerification", "a peer's certificate must always be for that server"),

@@ -16,7 +16,8 @@ use super::server_settings::{
 use super::settings::{Settings, Spelling};
 use super::stores::{self, ClientTlsSettings};
 use super::{
-    ClientPort, Entry, HostPort, Listen, Problem, Properties, Warning, admin, ensemble, flags, login,
+    ClientPort, Entry, HostPort, Listen, Problem, Properties, Warning, admin, ensemble, flags, java_tls,
+    login,
 };
 
 /// The default listen backlog. It is large because all clients connect at once when a server restarts. A client that
@@ -54,7 +55,8 @@ impl Parsed {
     ) -> Self {
         let mut settings = Settings::new(file, properties);
         flags::add(&mut settings, java);
-        let server = server(&mut settings, dynamic, java);
+        let mut server = server(&mut settings, dynamic, java);
+        server.tls.java_restrictions = java_tls::restrictions(&server, java);
         let (problems, warnings) = settings.finish();
         Self { settings: server, problems, warnings }
     }
@@ -280,6 +282,7 @@ fn tls(settings: &mut Settings, clients: &Clients) -> TlsSettings {
             .filter(|_| clients.secure.is_some() || unified.is_some())
             .map(|stores| ClientTlsSettings { stores, client_auth, protocols, suites }),
         has_unified_port: unified.is_some(),
+        java_restrictions: Vec::new(),
     }
 }
 

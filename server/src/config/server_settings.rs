@@ -10,6 +10,7 @@ use quorate_zookeeper::words::WordSet;
 
 use super::admin::AdminSettings;
 use super::client_port::{ClientPort, Listen};
+use super::java_tls::JavaRestriction;
 use super::login::LoginSettings;
 use super::stores::{ClientTlsSettings, Stores};
 
@@ -124,6 +125,7 @@ pub(crate) struct TlsSettings {
     pub(crate) clients: Option<ClientTlsSettings>,
     /// `client.portUnification`.
     pub(crate) has_unified_port: bool,
+    pub(crate) java_restrictions: Vec<JavaRestriction>,
 }
 
 /// One server of the ensemble.

@@ -37,12 +37,6 @@ pub(crate) struct ClientTlsSettings {
     pub(crate) suites: Vec<String>,
 }
 
-impl ClientTlsSettings {
-    pub(crate) fn new(stores: Stores, client_auth: ClientAuth) -> Self {
-        Self { stores, client_auth, protocols: Vec::new(), suites: Vec::new() }
-    }
-}
-
 /// The files of one side of TLS.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Stores {

@@ -1,6 +1,7 @@
 //! Reads the files that the settings for TLS and for log-ins name.
 
 pub(crate) mod chain;
+pub(crate) mod java_flags;
 mod jks;
 #[cfg(feature = "kerberos")]
 mod kerberos;

@@ -3,6 +3,20 @@ use std::path::Path;
 
 use super::harness::{TempDir, TestServer, run};
 
+/// Returns the report of `quorate check`, as an error if it finds a problem. Checks that the server gives the same verdict.
+pub(crate) async fn verdict(server: &mut TestServer) -> Result<String, String> {
+    let ((code, report), started) = (server.command("check").await, server.run_until_started().await);
+    let (Ok(log) | Err(log)) = &started;
+    assert_eq!(code == Some(0), started.is_ok(), "{report}{log}");
+    assert!(!report.contains("hunter2") && !log.contains("hunter2"), "{report}{log}");
+    if started.is_ok() {
+        return Ok(report);
+    }
+    let mut problems = report.lines().filter_map(|line| line.strip_prefix("problem: "));
+    assert!(problems.all(|problem| log.contains(problem)) && !log.contains("is open at"), "{report}{log}");
+    Err(report)
+}
+
 #[tokio::test]
 async fn all_problems_are_listed_at_once_and_nothing_is_changed() {
     let dir = TempDir::new();

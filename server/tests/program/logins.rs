@@ -3,6 +3,7 @@
 use std::fs;
 use std::path::Path;
 
+use super::check::verdict;
 use super::harness::{TempDir, TestServer, run};
 
 const JAAS: &str = "java.security.auth.login.config";
@@ -11,20 +12,6 @@ fn with_jaas(dir: &TempDir, options: &str, settings: &str) -> TestServer {
     let jaas = dir.0.join("jaas");
     fs::write(&jaas, format!("Server {{ Module required {options}; }};")).unwrap();
     TestServer::standalone(dir, &format!("{JAAS}={}\n{settings}", jaas.display()))
-}
-
-/// Returns the report of `quorate check`, as an error if it finds a problem. Checks that the server gives the same verdict.
-async fn verdict(server: &mut TestServer) -> Result<String, String> {
-    let ((code, report), started) = (server.command("check").await, server.run_until_started().await);
-    let (Ok(log) | Err(log)) = &started;
-    assert_eq!(code == Some(0), started.is_ok(), "{report}{log}");
-    assert!(!report.contains("hunter2") && !log.contains("hunter2"), "{report}{log}");
-    if started.is_ok() {
-        return Ok(report);
-    }
-    let mut problems = report.lines().filter_map(|line| line.strip_prefix("problem: "));
-    assert!(problems.all(|problem| log.contains(problem)) && !log.contains("is open at"), "{report}{log}");
-    Err(report)
 }
 
 #[tokio::test]

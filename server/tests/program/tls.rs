@@ -15,6 +15,7 @@ use tokio_rustls::rustls::pki_types::pem::PemObject as _;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use tokio_rustls::rustls::{ClientConfig, RootCertStore};
 
+use super::check::verdict;
 use super::client::Client;
 use super::harness::{TempDir, TestServer, free_ports, wait_until};
 
@@ -273,4 +274,30 @@ async fn request_srvr(port: u16, ca: &Path, client_pem: Option<&Path>) -> Option
     // The server may close the connection without a TLS close message.
     let _ = stream.read_to_string(&mut text).await;
     text.contains("Mode").then_some((certificate, text))
+}
+
+#[tokio::test]
+async fn java_security_file_stops_the_start_only_if_it_disables_algorithms() {
+    for (text, starts) in [
+        (Some("jdk.tls.disabledAlgorithms=SSLv3, \\\r\n  TLSv1.2\r\n"), false),
+        (Some("#jdk.tls.disabledAlgorithms=TLSv1.2\nnetworkaddress.cache.ttl=5\n"), true),
+        (None, true),
+    ] {
+        let (dir, authority) = (TempDir::new(), Authority::new());
+        let (ca, own) = (authority.write(&dir.0), dir.0.join("own.pem"));
+        authority.issue("localhost", &own);
+        let stores =
+            format!("ssl.keyStore.location={}\nssl.trustStore.location={}", own.display(), ca.display());
+        let mut server = TestServer::standalone(&dir, &format!("client.portUnification=true\n{stores}"));
+        text.iter().for_each(|text| fs::write(dir.0.join("java.security"), text).unwrap());
+        fs::write(dir.0.join("java.env"), "JVMFLAGS=-Djava.security.properties=$ZOOCFGDIR/java.security")
+            .unwrap();
+        let report = verdict(&mut server).await;
+        assert_eq!(report.is_ok(), starts, "{text:?}: {report:?}");
+        assert!(
+            report
+                .err()
+                .is_none_or(|report| report.contains("-Djava.security.properties: quorate cannot enforce"))
+        );
+    }
 }
