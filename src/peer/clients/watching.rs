@@ -65,11 +65,11 @@ impl Clients {
             }
             WatchRequest::Remove { path, target } => {
                 let found = self.watches.remove(client, path.as_str(), target);
-                if found { Ok(Answer::Done) } else { Err(ErrorCode::NoWatcher) }
+                self.watcher_found(core, client, &path, found)
             }
             WatchRequest::Check { path, target } => {
                 let found = self.watches.has(client, path.as_str(), target);
-                if found { Ok(Answer::Done) } else { Err(ErrorCode::NoWatcher) }
+                self.watcher_found(core, client, &path, found)
             }
             WatchRequest::Resume { path, mode, since } => self.resume_watch(core, client, &path, mode, since),
             WatchRequest::Restore { since, data, exist, child, persistent, recursive } => {
@@ -84,6 +84,21 @@ impl Clients {
                 self.restore_watches(core, client, &watches)
             }
         }
+    }
+
+    /// Answers whether the client had a watch. For a node that it may not read, the answer is always yes, because a watch that has
+    /// gone would reveal a change.
+    fn watcher_found(
+        &self,
+        core: &Core,
+        client: ClientId,
+        path: &RequestPath,
+        found: bool,
+    ) -> Result<Answer, ErrorCode> {
+        let is_hidden = || {
+            core.state.tree.lookup(path.as_str()).is_some_and(|(_, acl)| !may_read(&self.table, client, &acl))
+        };
+        if found || is_hidden() { Ok(Answer::Done) } else { Err(ErrorCode::NoWatcher) }
     }
 
     /// Returns the cost of a request in visited nodes.

@@ -10,8 +10,8 @@ use super::cluster::{Cluster, Received, create, read, set, sid, write};
 use crate::peer::{Answer, CloseReason, PeerConfig, PeerEvent, Request, Role, WatchRequest};
 use crate::storage::Storage;
 use crate::types::{
-    ClientId, CreateMode, ExpectedVersion, NumberedRequest, Read, ReadResult, RequestId, ServerId,
-    WatchEventKind, Write, WriteResult, ZnodePath, Zxid,
+    Acl, AclEntry, ClientId, CreateMode, ExpectedVersion, Identity, NumberedRequest, Permissions, Read,
+    ReadResult, RequestId, ServerId, WatchEventKind, WatchTarget, Write, WriteResult, ZnodePath, Zxid,
 };
 use crate::zab::SyncMode;
 
@@ -464,5 +464,46 @@ fn slow_tick_of(server: u64) -> fn(&mut PeerConfig) {
     match server {
         1 => |config| config.timing.tick *= if config.server == sid(1) { 10 } else { 1 },
         _ => |config| config.timing.tick *= if config.server == sid(3) { 10 } else { 1 },
+    }
+}
+
+#[test]
+fn restored_watch_does_not_reveal_when_an_unreadable_node_changed() {
+    let mut cluster = Cluster::running(3);
+    let client = cluster.connect(sid(1));
+    cluster.create(client, "/open", CreateMode::PERSISTENT);
+    cluster.create(client, "/closed", CreateMode::PERSISTENT);
+    let acl =
+        Acl::new([AclEntry { permissions: Permissions::ALL, identity: Identity::new("ip", "10.0.0.1") }]);
+    cluster
+        .ask(client, write(Write::SetAcl { path: "/closed".into(), acl, expected: ExpectedVersion::Any }))
+        .unwrap();
+    let now = cluster.peer(sid(1)).state().applied;
+    for (path, since, is_found) in [
+        ("/open", Zxid::ZERO, false),
+        ("/open", now, true),
+        ("/closed", Zxid::ZERO, true),
+        ("/closed", now, true),
+    ] {
+        let (data, none, target) = (vec![path.into()], Vec::new, WatchTarget::Data);
+        let restore = WatchRequest::Restore {
+            since,
+            data,
+            exist: none(),
+            child: none(),
+            persistent: none(),
+            recursive: none(),
+        };
+        cluster.ask(client, Request::Watch(restore)).unwrap();
+        for request in [
+            WatchRequest::Check { path: path.into(), target },
+            WatchRequest::Remove { path: path.into(), target },
+        ] {
+            assert_eq!(
+                cluster.ask(client, Request::Watch(request)).is_ok(),
+                is_found,
+                "{path} since {since}"
+            );
+        }
     }
 }
