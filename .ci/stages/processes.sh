@@ -18,12 +18,12 @@ run_clients() {
     ! has_python || step env QUORATE="$PWD/$1" tests/interop/kazoo_suite.sh
 }
 
-# three ZooKeeper clients in Rust, with three servers whose leader is killed; kazoo's own tests; both again with two optional settings
+# three ZooKeeper clients in Rust, with three servers whose leader is killed; kazoo's own tests; both again with two settings reversed
 stage_clients() {
     need_programs
     has_python || skip "kazoo's own tests (need python3 with pip and venv)"
     run_clients target/debug/quorate
-    SETTINGS='keepClientsDuringElection=true answerBeforeLocalSync=true' run_clients tests/interop/with_settings.sh
+    SETTINGS='keepClientsDuringElection=false answerBeforeLocalSync=true' run_clients tests/interop/with_settings.sh
 }
 
 # the same random requests to ZooKeeper and to the program; an import of its data; a mirror of a running ensemble; its `reconfig`

@@ -12,7 +12,7 @@ from servers import Failed, running
 from systems import System
 
 HEADING = "disconnected clients; longest pause"
-SETTING = "keepClientsDuringElection"
+SETTING = "keepClientsDuringElection=false"
 CLIENTS_PER_SERVER = 5
 EVENTS = {"the leader is stopped": SIGTERM, "the leader is killed": SIGKILL}
 # The shortest observation, in seconds. A leader that is stopped may serve for a moment longer.

@@ -13,7 +13,7 @@ from servers import PATIENCE, Failed, running
 from systems import System, ZooKeeperLike
 
 HEADING = "time until all have their session; refused attempts"
-SETTING = "keepClientsDuringElection"
+SETTING = "keepClientsDuringElection=false"
 CLIENTS = 2000
 # Seconds between a refused attempt and the next.
 RETRY_AFTER = 0.05

@@ -15,7 +15,7 @@ from servers import PATIENCE, Ensemble, Failed, running
 from systems import System
 
 HEADING = "median time: healthy → with one slow disk"
-SETTING = "answerBeforeLocalSync"
+SETTING = "answerBeforeLocalSync=true"
 # The highest id wins a tie in ZooKeeper's election, so this server can become the leader.
 SLOW_SERVER = max(network.SERVERS)
 VALUE = bytes(100)

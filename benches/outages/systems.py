@@ -67,14 +67,14 @@ class ZooKeeperLike(System):
 
 class Quorate(ZooKeeperLike):
     name = "quorate"
-    settings = ZOO_CFG + "leaderGivesWay=true\nquorumInsecureTrustedNetwork=true\n"
+    settings = ZOO_CFG + "quorumInsecureTrustedNetwork=true\n"
 
     def __init__(self, program: str, setting: str | None = None) -> None:
-        """Uses the binary `program`, and turns on `setting` at all servers."""
+        """Uses the binary `program`, and adds the line `setting` at all servers."""
         self.server_command, self.version_command = [program, "server"], [program, "--version"]
         if setting:
             self.name += f" with `{setting}`"
-            self.settings += f"{setting}=true\n"
+            self.settings += f"{setting}\n"
 
 
 class ZooKeeper(ZooKeeperLike):

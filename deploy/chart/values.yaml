@@ -34,10 +34,6 @@ settings:
   initLimit: 40
   syncLimit: 5
   maxSessionTimeout: 40000
-  # Recommended: clients then stay connected while the pods elect a new leader.
-  # keepClientsDuringElection: true
-  # Recommended: a leader with bad links then transfers the leadership.
-  # leaderGivesWay: true
 
 storage:
   size: 10Gi

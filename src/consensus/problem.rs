@@ -272,7 +272,7 @@ pub enum EnsembleProblem {
     #[error(
         "the leader, server {leader}, has much slower or lossier links than server {faster}, which delays every write. Check the \
          leader's network and CPU, and that a custom transport does not await a response for each frame. To transfer leadership, \
-         restart the leader or set leaderGivesWay=true (the default for embedded servers)"
+         restart the leader. If leaderGivesWay is false, remove that setting"
     )]
     #[non_exhaustive]
     SlowLeader {

@@ -1,4 +1,4 @@
-"""What kazoo's clients notice of an election, with `keepClientsDuringElection=true`."""
+"""What kazoo's clients notice of an election."""
 
 import signal
 import threading
@@ -15,7 +15,7 @@ from kazoo.exceptions import ConnectionClosedError, ConnectionLoss, SessionExpir
 from kazoo.protocol.states import EventType
 
 TICK = 2
-SETTINGS = f"tickTime={TICK * 1000}\ninitLimit=10\nsyncLimit=5\nkeepClientsDuringElection=true\n"
+SETTINGS = f"tickTime={TICK * 1000}\ninitLimit=10\nsyncLimit=5\n"
 WRITES_IN_FLIGHT = 20
 
 

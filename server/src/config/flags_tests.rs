@@ -186,8 +186,8 @@ fn flag_that_does_not_do_what_it_seems_to_causes_a_warning_without_its_value() {
     ] {
         assert_eq!(warnings("", flag), "", "{flag}");
     }
-    let ignored = parse("", &[("JVMFLAGS", "-DkeepClientsDuringElection=true")]);
-    assert!(ignored.problems.is_empty() && !ignored.settings.features.keeps_clients);
+    let ignored = parse("", &[("JVMFLAGS", "-DkeepClientsDuringElection=false")]);
+    assert!(ignored.problems.is_empty() && ignored.settings.features.keeps_clients);
 }
 
 #[test]

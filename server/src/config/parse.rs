@@ -349,9 +349,9 @@ fn features(settings: &mut Settings) -> FeatureSettings {
         words: words(settings, read_only_mode),
         extended_types: settings.flag("extendedTypesEnabled").unwrap_or(false),
         audits: settings.enabled("audit.enable").is_some(),
-        gives_way: settings.flag("leaderGivesWay").unwrap_or(false),
+        gives_way: settings.flag("leaderGivesWay").unwrap_or(true),
         answers_before_local_sync: settings.flag("answerBeforeLocalSync").unwrap_or(false),
-        keeps_clients: settings.flag("keepClientsDuringElection").unwrap_or(false),
+        keeps_clients: settings.flag("keepClientsDuringElection").unwrap_or(true),
         ignores_quotas: settings.flag("enforceQuota") == Some(false),
     }
 }

@@ -47,8 +47,6 @@ impl ServerSettings {
             ("answerBeforeLocalSync", self.features.answers_before_local_sync),
             ("audit.enable", self.features.audits),
             ("extendedTypesEnabled", self.features.extended_types),
-            ("keepClientsDuringElection", self.features.keeps_clients),
-            ("leaderGivesWay", self.features.gives_way),
             ("readonlymode.enabled", self.features.read_only_mode),
             ("reconfigEnabled", self.ensemble.reconfig == Some(true)),
         ];

@@ -99,13 +99,10 @@ async fn check_notes_an_election_timeout_that_is_too_long_for_common_sessions() 
 async fn log_names_the_optional_settings_that_are_on() {
     let dir = TempDir::new();
     let mut server = TestServer::standalone(&dir, "answerBeforeLocalSync=true\n");
-    fs::write(
-        dir.0.join("java.env"),
-        "JVMFLAGS='-Dzookeeper.keepClientsDuringElection=true -DleaderGivesWay=true'",
-    )
-    .unwrap();
-    let line = "these optional settings are on: answerBeforeLocalSync, keepClientsDuringElection\n";
+    fs::write(dir.0.join("java.env"), "JVMFLAGS='-Dzookeeper.audit.enable=true -DextendedTypesEnabled=true'")
+        .unwrap();
+    let line = "these optional settings are on: answerBeforeLocalSync, audit.enable\n";
     for text in [server.command("check").await.1, server.run_until_started().await.unwrap()] {
-        assert!(text.contains(line) && text.contains("-DleaderGivesWay has no effect"), "{text}");
+        assert!(text.contains(line) && text.contains("-DextendedTypesEnabled has no effect"), "{text}");
     }
 }

@@ -181,7 +181,11 @@ fn held_transactions_are_applied_when_the_client_disconnects() {
 
 #[test]
 fn held_transactions_are_applied_when_the_server_stops_serving() {
-    let (mut cluster, server, client) = with_big_node(small_budget, false);
+    let tune = |config: &mut PeerConfig| {
+        small_budget(config);
+        config.set_keeps_clients_during_election(false);
+    };
+    let (mut cluster, server, client) = with_big_node(tune, false);
     let leader = cluster.leader().unwrap();
     let other = cluster.connect(server);
     cluster.send(other, write(set("/w", "0")));

@@ -244,7 +244,7 @@ fn writes_do_not_wait_for_many_expiring_sessions() {
 
 #[test]
 fn scn_30_leader_resets_a_link_with_an_undecodable_request() {
-    let mut cluster = Cluster::running(3);
+    let mut cluster = Cluster::new(3).tuned(|config| config.set_keeps_clients_during_election(false)).run();
     let leader = cluster.leader().unwrap();
     let [hostile, other] = match leader.number() {
         1 => [2, 3],

@@ -105,7 +105,10 @@ fn clients_are_answered_between_two_transactions_with_too_many_events() {
 
 #[test]
 fn server_that_loses_its_link_keeps_pending_events_for_clients_that_resume() {
-    let (mut cluster, [watcher, _]) = watched_cluster(events_for_one_watcher);
+    let (mut cluster, [watcher, _]) = watched_cluster(|config| {
+        events_for_one_watcher(config);
+        config.set_keeps_clients_during_election(false);
+    });
     let writer = cluster.connect(sid(1));
     let since = cluster.status(sid(1)).applied;
     overload(&mut cluster, writer);

@@ -180,10 +180,11 @@ fn client_that_has_seen_what_the_ensemble_lacks_is_refused_by_every_server() {
     let owner = cluster.connect(other);
     cluster.create(owner, "/a", CreateMode::PERSISTENT);
     let seen = cluster.status(first).applied;
-    let lost = Zxid::new(seen.epoch(), seen.counter() + 1);
     cluster
         .run_until("replication", |c| [1, 2, 3].iter().all(|server| c.status(sid(*server)).applied == seen));
     assert_eq!(refusals(&mut cluster, owner, seen), [None; 3]);
+    // Each accepted resumption has added an entry to the log.
+    let lost = Zxid::new(seen.epoch(), cluster.status(first).logged.counter() + 1);
     assert_eq!(refusals(&mut cluster, owner, lost), [Some(CloseReason::OtherHistory); 3]);
     // The results are the same after the ensemble has moved on to a later epoch.
     cluster.last_seen = Zxid::ZERO;

@@ -49,8 +49,8 @@ fn with_settings(world: World) -> World {
     let slow = world.server(1 + rng.below(3)).id();
     world.apply(Fault::SlowDisk(slow, Duration::from_millis(100)));
     for server in world.servers().iter().map(|server| server.id()) {
-        if all_keep_clients || rng.chance(1, 2) {
-            world.apply(Fault::KeepClients(server));
+        if !all_keep_clients && !rng.chance(1, 2) {
+            world.apply(Fault::DisconnectClients(server));
         }
         if server == slow || rng.chance(1, 2) {
             world.apply(Fault::AnswerBeforeLocalSync(server));

@@ -2,12 +2,18 @@ use quorate::hooks;
 use quorate::peer::PeerConfig;
 
 /// The optional settings of a server that change what the checks may expect of it.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct ServerSettings {
     /// See [`PeerConfig::set_keeps_clients_during_election`].
     pub(crate) keeps_clients: bool,
     /// See [`PeerConfig::set_answers_before_local_sync`].
     pub(crate) answers_before_local_sync: bool,
+}
+
+impl Default for ServerSettings {
+    fn default() -> Self {
+        Self { keeps_clients: true, answers_before_local_sync: false }
+    }
 }
 
 impl ServerSettings {

@@ -59,7 +59,9 @@ pub(crate) fn describe_fault(fault: &Fault) -> String {
         Fault::Recover(a, _) => format!("S{a} is recovered as a survivor"),
         Fault::Record(a) => format!("the network records the messages of S{a}"),
         Fault::Replay(a) => format!("the recorded messages of S{a} arrive again"),
-        Fault::KeepClients(a) => format!("S{a} is configured to keep its clients during an election"),
+        Fault::DisconnectClients(a) => {
+            format!("S{a} is configured to disconnect its clients during an election")
+        }
         Fault::AnswerBeforeLocalSync(a) => format!("S{a} is configured to answer before its disk has synced"),
         Fault::SlowDisk(a, delay) => format!("each sync of the disk of S{a} takes {delay:?} longer"),
         Fault::RestartCleanly(a) => format!("S{a} is stopped cleanly and restarted"),

@@ -140,9 +140,9 @@ pub enum Fault {
     /// Delivers the [recorded](Self::Record) frames of the server once more, in their order, as a bus can. They pass all faults
     /// of a link but a partition.
     Replay(ServerId),
-    /// Configures the server to keep its clients during an election, and restarts it if it is running.
+    /// Configures the server to disconnect its clients during an election, and restarts it if it is running.
     #[doc(hidden)]
-    KeepClients(ServerId),
+    DisconnectClients(ServerId),
     /// Configures the server to answer before its own disk has synced, and restarts it if it is running.
     #[doc(hidden)]
     AnswerBeforeLocalSync(ServerId),
@@ -229,7 +229,7 @@ impl Fault {
             | Self::SlowDisk(a, _)
             | Self::AmbushDisk(a)
             | Self::RestartCleanly(a)
-            | Self::KeepClients(a)
+            | Self::DisconnectClients(a)
             | Self::AnswerBeforeLocalSync(a)
             | Self::RepairDisk(a) => (Some(a), None),
             Self::DropRate(_)

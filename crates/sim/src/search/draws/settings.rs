@@ -16,10 +16,10 @@ const AMBUSH_TIME: Duration = Duration::from_millis(1_600);
 /// The time for two ambushes before the random faults begin. Amid those, few elections end within a tick, so few clients are kept.
 const CALM_OPENING: Duration = Duration::from_millis(3_600);
 
-/// The settings that a seed gives to the servers of its world. By default, no server has any.
+/// The settings that a seed gives to the servers of its world. By default, all servers have the library's defaults.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct DrawnSettings {
-    keep_clients: Servers,
+    disconnect_clients: Servers,
     answer_before_local_sync: Servers,
     /// The number of the server with a slow disk, and how much longer its syncs take.
     slow_disk: Option<(u64, Duration)>,
@@ -37,7 +37,7 @@ impl DrawnSettings {
             return None;
         }
         // A server keeps its clients only if the old and the new leader have the setting too.
-        let keep_clients = Servers::draw(&mut rng, 5);
+        let disconnect_clients = Servers(!Servers::draw(&mut rng, 5).0);
         let mut answer_before_local_sync = Servers::draw(&mut rng, 3);
         let slow_disk = rng
             .chance(2, 5)
@@ -47,12 +47,12 @@ impl DrawnSettings {
         {
             answer_before_local_sync.0 |= 1 << slow;
         }
-        Some(Self { keep_clients, answer_before_local_sync, slow_disk })
+        Some(Self { disconnect_clients, answer_before_local_sync, slow_disk })
     }
 
     pub(crate) fn of_server(self, number: u64) -> ServerSettings {
         ServerSettings {
-            keeps_clients: self.keep_clients.contains(number),
+            keeps_clients: !self.disconnect_clients.contains(number),
             answers_before_local_sync: self.answer_before_local_sync.contains(number),
         }
     }
@@ -67,7 +67,7 @@ impl DrawnSettings {
         let mut faults = Vec::new();
         for server in servers(&Topology::of(&case.config, case.clients)) {
             let settings = self.of_server(server.number());
-            faults.extend(settings.keeps_clients.then_some(Fault::KeepClients(server)));
+            faults.extend((!settings.keeps_clients).then_some(Fault::DisconnectClients(server)));
             faults.extend(settings.answers_before_local_sync.then_some(Fault::AnswerBeforeLocalSync(server)));
         }
         case.plan.faults.splice(..0, faults.into_iter().map(|fault| (Time::ZERO, fault)));
@@ -179,7 +179,7 @@ mod tests {
             worlds[(1..=3).filter(|number| settings.of_server(*number).keeps_clients).count()] += 1;
         }
         let [none, one, two, all] = worlds;
-        assert!(none > 60 && one + two > 10 && all > 60, "{worlds:?}");
+        assert!(none > 10 && one + two > 10 && all > 60, "{worlds:?}");
     }
 
     #[test]

@@ -60,7 +60,7 @@ impl World {
             }
             Fault::LoseList(server) => self.relist(server, Listing::OwnLine),
             Fault::Standalone(server) => self.relist(server, Listing::Standalone),
-            Fault::KeepClients(server) => self.change_settings(server, |it| it.keeps_clients = true),
+            Fault::DisconnectClients(server) => self.change_settings(server, |it| it.keeps_clients = false),
             Fault::AnswerBeforeLocalSync(server) => {
                 self.change_settings(server, |it| it.answers_before_local_sync = true)
             }
