@@ -76,6 +76,9 @@ stage_protections() {
     need_debian_program javac default-jdk-headless
     need_debian_program /usr/share/java/zookeeper.jar libzookeeper-java
     need_debian_program ip iproute2
+    need_debian_program krb5kdc krb5-kdc
+    need_debian_program kadmin.local krb5-admin-server
+    may_skip 'common installations (need Java, ZooKeeper and a KDC)' "$python" tests/interop/installations.py target/debug/quorate
     may_skip 'the comparison with ZooKeeper (needs Java and ZooKeeper)' "$python" tests/interop/like_zookeeper.py target/debug/quorate
     may_skip 'the forms of certificates (need Java and namespaces)' "$python" tests/interop/certificates.py target/debug/quorate
     step "$python" tests/interop/cut_off_reader.py target/debug/quorate
