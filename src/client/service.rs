@@ -6,16 +6,42 @@ use futures::future::BoxFuture;
 
 use super::Client;
 
+/// How far a service's session has come. It only moves forward, and may skip stages.
+///
+/// | from this stage on | these stop |
+/// |---|---|
+/// | `Draining` | the readiness; consumers, after their items; periodic jobs, after their runs |
+/// | `HandingOver` | shards, and the instances in registries |
+/// | `Refusing` | new requests |
+///
+/// All other work is aborted once the requests, items and runs in progress have finished, or have used up the drain's limit.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+#[cfg_attr(not(feature = "tokio-no-provider"), expect(dead_code, reason = "only a service enters stages"))]
+pub(crate) enum Stage {
+    SettingUp,
+    Serving,
+    /// The shutdown has begun, and requests are served as before.
+    Draining,
+    HandingOver,
+    Refusing,
+}
+
 /// The service that owns a session.
 pub(crate) trait Service: Send + Sync {
     /// Lets a periodic run begin, unless the service is shutting down. The shutdown waits for the run until the result is dropped.
     fn admit_run(&self) -> Option<RunPermit>;
 
-    /// Waits until the shutdown directs requests to the other replicas, which is when it hands off its shards.
-    fn redirects_requests(&self) -> BoxFuture<'_, ()>;
+    /// Waits until the session has reached `stage`, or a later one.
+    fn reached(&self, stage: Stage) -> BoxFuture<'_, ()>;
 }
 
 pub(crate) type RunPermit = Box<dyn Send + Sync>;
+
+/// Keeps a drain waiting until it is dropped, with all its clones.
+#[cfg(feature = "tokio-no-provider")]
+pub(crate) type HandlerToken = tokio_util::task::task_tracker::TaskTrackerToken;
+#[cfg(not(feature = "tokio-no-provider"))]
+pub(crate) type HandlerToken = std::convert::Infallible;
 
 #[cfg(feature = "tokio-no-provider")]
 tokio::task_local! {
@@ -55,10 +81,10 @@ impl Client {
             .map_or_else(|| Some(Box::new(()) as RunPermit), |service| service.admit_run())
     }
 
-    /// Calls [`Service::redirects_requests`]. Without a service, never returns.
-    pub(crate) async fn service_redirects_requests(&self) {
+    /// Calls [`Service::reached`]. Without a service, never returns.
+    pub(crate) async fn service_reached(&self, stage: Stage) {
         match self.handle.service.get() {
-            Some(service) => service.redirects_requests().await,
+            Some(service) => service.reached(stage).await,
             None => pending().await,
         }
     }

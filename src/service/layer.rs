@@ -12,7 +12,8 @@ use hyper::body::{Body, Frame, SizeHint};
 use tower_layer::Layer;
 use tower_service::Service;
 
-use super::{Phase, ServiceHandle};
+use super::ServiceHandle;
+use crate::client::service::{HandlerToken, Stage};
 
 impl<T: Send + Sync + 'static> ServiceHandle<T> {
     /// Returns a `tower` layer for your HTTP routes that makes a graceful shutdown wait for their in-flight requests. Requires the
@@ -64,21 +65,21 @@ pub struct DrainService<S> {
 #[derive(Debug)]
 pub struct DrainBody<B> {
     inner: Pin<Box<B>>,
-    _open: Option<Arc<()>>,
+    _open: Option<HandlerToken>,
 }
 
 /// A [`ServiceHandle`] without the type of its objects.
 trait Requests: fmt::Debug + Send + Sync {
     /// Counts a request until the result is dropped. Returns `None` once the drain waits for no further ones.
-    fn open(&self) -> Option<Arc<()>>;
+    fn open(&self) -> Option<HandlerToken>;
 
     fn is_ready(&self) -> bool;
 }
 
 impl<T: Send + Sync + 'static> Requests for ServiceHandle<T> {
-    fn open(&self) -> Option<Arc<()>> {
+    fn open(&self) -> Option<HandlerToken> {
         let state = self.0.read();
-        (state.phase != Phase::Refusing).then(|| Arc::clone(&state.requests))
+        (state.progress.stage() < Stage::Refusing).then(|| state.requests.token())
     }
 
     fn is_ready(&self) -> bool {

@@ -1,0 +1,78 @@
+//! The [`Stage`] of a session, which all its work awaits, and the work that its drain waits for.
+
+use std::sync::Arc;
+
+use futures::FutureExt as _;
+use futures::future::BoxFuture;
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+use tokio_util::task::TaskTracker;
+
+use crate::client::service::{RunPermit, Service, Stage};
+
+#[derive(Debug)]
+pub(super) struct Progress {
+    stage: Mutex<Stage>,
+    has_advanced: Notify,
+    /// The clients that request handlers have.
+    pub(super) handlers: TaskTracker,
+    /// The consumers that are still running. In a drain, each returns after its current item.
+    pub(super) consumers: TaskTracker,
+    /// The periodic runs that are in progress.
+    pub(super) runs: TaskTracker,
+}
+
+impl Progress {
+    pub(super) fn new() -> Arc<Self> {
+        let (stage, has_advanced) = (Mutex::new(Stage::SettingUp), Notify::new());
+        Arc::new(Self { stage, has_advanced, handlers: tracker(), consumers: tracker(), runs: tracker() })
+    }
+
+    pub(super) fn stage(&self) -> Stage {
+        *self.stage.lock()
+    }
+
+    pub(super) fn enter(&self, stage: Stage) {
+        *self.stage.lock() = stage;
+        self.has_advanced.notify_waiters();
+    }
+
+    /// Waits until the session has reached `stage`, or a later one.
+    pub(super) async fn reached(&self, stage: Stage) {
+        loop {
+            let advanced = self.has_advanced.notified();
+            if self.stage() >= stage {
+                return;
+            }
+            advanced.await;
+        }
+    }
+
+    /// Runs `work`, but drops it at `stage`.
+    pub(super) async fn until<T>(&self, stage: Stage, work: impl Future<Output = T>) -> Option<T> {
+        tokio::select! {
+            biased;
+            () = self.reached(stage) => None,
+            result = work => Some(result),
+        }
+    }
+}
+
+impl Service for Arc<Progress> {
+    fn admit_run(&self) -> Option<RunPermit> {
+        // The run is counted first, so that a drain which begins now cannot miss it.
+        let permit = Box::new(self.runs.token());
+        if self.stage() >= Stage::Draining { None } else { Some(permit) }
+    }
+
+    fn reached(&self, stage: Stage) -> BoxFuture<'_, ()> {
+        Progress::reached(self, stage).boxed()
+    }
+}
+
+/// Returns a tracker whose `wait` completes whenever it tracks nothing.
+pub(super) fn tracker() -> TaskTracker {
+    let tracker = TaskTracker::new();
+    tracker.close();
+    tracker
+}
