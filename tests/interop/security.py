@@ -159,7 +159,7 @@ def check_kerberos():
     sh("kdb5_util create -s -P master")
     for name, keytab in [("zookeeper/localhost", "server"), ("ann/pc", "ann")]:
         sh(f"kadmin.local addprinc -randkey {name} && kadmin.local ktadd -k {keytab}.keytab {name}")
-    jaas = write("server.jaas", f'Server {{ {KERBEROS} keyTab="{folder}/server.keytab" principal="zookeeper/localhost"; }};')
+    jaas = write("server.jaas", f'Server {{ {KERBEROS} keyTab="{folder}/server.keytab" principal="zookeeper/localhost@TEST"; }};')
     section = f'{KERBEROS} keyTab="{folder}/ann.keytab" principal="ann/pc"'
     flags = f"-Djava.security.krb5.conf={config} -Dzookeeper.server.principal=zookeeper/localhost@TEST"
     with subprocess.Popen(["krb5kdc", "-n"], stderr=subprocess.DEVNULL) as kdc:

@@ -14,7 +14,7 @@ use quorate::hooks::try_handshake;
 use quorate::transport::tcp::{Security, TcpConfig};
 
 use crate::backup::import;
-use crate::config::{ClientTlsSettings, Parsed, ServerPlan, ServerSettings, Store, Stores};
+use crate::config::{ClientTlsSettings, Listen, Parsed, ServerPlan, ServerSettings, Store, Stores};
 use crate::console;
 use crate::error::RunError;
 use crate::run::check_own_name;
@@ -141,6 +141,14 @@ impl Report {
                 self.note(warning);
             }
             self.check_peers(&plan, peer_pem).await;
+            if let Some(host) = plan.clients.plain.as_ref().and_then(Listen::only_host)
+                && let Err(error) = tokio::net::TcpListener::bind((host, 0)).await
+            {
+                self.problem(format!(
+                    "the client port cannot listen at {host:?}: {error}; write an address of this machine into clientPortAddress, or \
+                     remove the host from the client address in this server's `server.` line"
+                ));
+            }
             settings.clients = plan.clients;
         }
         self.check_ports(&settings);

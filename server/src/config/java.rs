@@ -119,10 +119,15 @@ impl JavaFlags {
         let known = self.flags.iter().filter(|flag| flag.is_certain);
         known.map(|flag| (flag.name.clone(), flag.value.clone())).collect()
     }
+
+    /// Returns the last flag with this name, even if it is uncertain.
+    pub(super) fn last(&self, name: &str) -> Option<&Flag> {
+        self.flags.iter().rfind(|flag| flag.name == name)
+    }
 }
 
 /// Returns the file in the value of a security property, which may begin with a second `=`, and may be a URL.
-pub(crate) fn java_file(value: &str) -> PathBuf {
+pub(super) fn java_file(value: &str) -> PathBuf {
     value.trim_start_matches('=').trim_start_matches("file:").into()
 }
 

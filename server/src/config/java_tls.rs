@@ -34,7 +34,7 @@ pub(super) fn restrictions(settings: &ServerSettings, java: &JavaFlags) -> Vec<J
     let has_any_suite = clients.is_some_and(|tls| tls.suites.is_empty());
     let mut found = Vec::new();
     for name in [REVOCATION, PROTOCOLS, SUITES, SECURITY_FILE] {
-        let Some(flag) = java.flags.iter().rfind(|flag| flag.name == name) else { continue };
+        let Some(flag) = java.last(name) else { continue };
         let value = &flag.value.0;
         let (risk, fix) = match name {
             _ if value.is_empty() => continue,

@@ -169,7 +169,7 @@ fn clients(settings: &mut Settings, servers: &BTreeMap<u64, EnsembleServer>) -> 
         settings.problem(Problem::at(host, "clientPort is not set", "add clientPort=2181"));
     }
     let secure = secure(settings);
-    if plain.is_none() && secure.is_none() && (plain_setting.port.is_some() || !in_server_lines) {
+    if plain.is_none() && secure.is_none() && plain_setting.port.is_none() && !in_server_lines {
         settings.warn_file("clientPort is not set, so clients cannot connect; add clientPort=2181");
     }
     Clients {

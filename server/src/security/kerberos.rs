@@ -60,7 +60,7 @@ pub(super) fn add(
 
 /// Returns the default realm of the site, or else the only realm of the keys. A server in a container often has no `krb5.conf`.
 fn default_realm(settings: &LoginSettings, service: &Kerberos, keytab: &Path) -> Result<String, RunError> {
-    if let Some(realm) = krb5::default_realm(&settings.properties)? {
+    if let Some(realm) = krb5::default_realm(settings)? {
         return Ok(realm);
     }
     match <[String; 1]>::try_from(Vec::from_iter(service.realms())) {

@@ -1,10 +1,9 @@
 //! Finds the default Kerberos realm as Java does. quorate reads nothing else in `krb5.conf`.
 
-use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use crate::config::{Properties, Secret};
+use crate::config::{LoginSettings, Properties};
 use crate::error::RunError;
 use crate::input::{self, MAX_CONFIG_LEN};
 
@@ -14,11 +13,11 @@ const MAX_FILES: usize = 64;
 /// Returns the default realm, or `None` if neither a Java property nor `krb5.conf` names one. Java ignores the variable `KRB5_CONFIG`.
 ///
 /// Fails if a property names a `krb5.conf` that cannot be read. The machine's own file may be missing.
-pub(super) fn default_realm(java: &BTreeMap<String, Secret>) -> Result<Option<String>, RunError> {
-    if let Some(realm) = java.get("java.security.krb5.realm") {
-        return Ok(Some(realm.0.clone()));
+pub(super) fn default_realm(settings: &LoginSettings) -> Result<Option<String>, RunError> {
+    if let Some(realm) = &settings.krb5_realm {
+        return Ok(Some(realm.clone()));
     }
-    let named = java.get("java.security.krb5.conf").map(|path| Path::new(&path.0));
+    let named = settings.krb5_file.as_deref();
     if let Some(file) = named
         && !(file.is_file() && input::read(file, MAX_CONFIG_LEN).is_ok())
     {
@@ -85,8 +84,7 @@ mod tests {
         fs::create_dir(&parts).unwrap();
         fs::write(parts.join("a.conf.old"), "[libdefaults]\ndefault_realm = OLD").unwrap();
         fs::write(parts.join("b.conf"), "[libdefaults]\ndefault_realm = INCLUDED").unwrap();
-        let mut java =
-            BTreeMap::from([("java.security.krb5.conf".to_owned(), Secret(main.display().to_string()))]);
+        let mut java = LoginSettings { krb5_file: Some(main.clone()), ..LoginSettings::default() };
         assert!(default_realm(&java).is_err());
         for (text, realm) in [
             ("[libdefaults]\r\n# default_realm = OLD\r\n\tdefault_realm=\"A.B\"\r\n", Some("A.B")),
@@ -97,7 +95,7 @@ mod tests {
             fs::write(&main, text).unwrap();
             assert_eq!(default_realm(&java).unwrap().as_deref(), realm, "{text}");
         }
-        java.insert("java.security.krb5.realm".to_owned(), Secret("FLAG".to_owned()));
+        java.krb5_realm = Some("FLAG".to_owned());
         assert_eq!(default_realm(&java).unwrap().as_deref(), Some("FLAG"));
     }
 }

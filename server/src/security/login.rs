@@ -7,7 +7,7 @@ use quorate_zookeeper::Access;
 #[cfg(feature = "kerberos")]
 use super::kerberos::add as with_kerberos;
 use crate::config::jaas::{self, Options, Property};
-use crate::config::{JAAS, LoginSettings, Properties, java_file};
+use crate::config::{JAAS, LoginSettings, Properties};
 use crate::error::RunError;
 use crate::input::{self, MAX_STORE_LEN};
 
@@ -103,11 +103,11 @@ fn check_flag(
     options: &Options,
     property: Property<'_>,
 ) -> Result<(), RunError> {
-    let Some(other) = settings.properties.get(JAAS).map(|value| java_file(&value.0)) else { return Ok(()) };
+    let Some(other) = &settings.jaas_of_flag else { return Ok(()) };
     if other == file {
         return Ok(());
     }
-    let difference = match read_jaas(&other, section, property).map(Option::unwrap_or_default) {
+    let difference = match read_jaas(other, section, property).map(Option::unwrap_or_default) {
         Ok(others) if others == *options => return Ok(()),
         Ok(_) => format!("has a different section {section:?}"),
         Err(error) => format!("cannot be compared with it ({error})"),

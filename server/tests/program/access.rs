@@ -95,3 +95,11 @@ async fn admin_server_shows_no_nodes_to_callers_who_cannot_connect_as_clients() 
     assert!(server.wait_for_command("top").await.contains("/payroll"));
     assert!(server.command("check").await.1.contains("need no log-in, but see no nodes"));
 }
+
+#[tokio::test]
+async fn check_finds_a_host_for_clients_that_this_machine_does_not_have() {
+    let dir = TempDir::new();
+    let server = TestServer::standalone(&dir, "clientPortAddress=192.0.2.1\n");
+    let (code, text) = server.command("check").await;
+    assert!(code == Some(2) && text.contains("cannot listen at \"192.0.2.1\""), "{text}");
+}

@@ -37,8 +37,12 @@ async fn commands_work_with_files_that_the_server_would_refuse() {
     let dir = TempDir::new();
     let mut server = with_jaas(&dir, "user_ann=hunter2", "");
     server.run_until_started().await.unwrap();
-    fs::write(dir.0.join("java.env"), format!("JVMFLAGS=-D{JAAS}=/kafka.jaas")).unwrap();
-    assert_eq!(server.command("check").await.0, Some(2));
+    fs::write(
+        dir.0.join("java.env"),
+        format!("if [ -n \"$KAFKA\" ]; then\nJVMFLAGS=-D{JAAS}=/kafka.jaas\nfi"),
+    )
+    .unwrap();
+    assert_eq!((server.command("check").await.0, server.command("restart").await.0), (Some(2), Some(2)));
     assert_eq!(server.mode().await, "standalone");
     let (code, text) = run(&[Path::new("backup"), &server.file, &dir.0.join("backup")]).await;
     assert_eq!(code, Some(0), "{text}");
