@@ -13,7 +13,7 @@ use super::{Guard, Lock, RecipeError};
 /// Readers wait only for writers that came before them. The lock is not re-entrant: a client that holds it to write,
 /// and acquires it again, waits for itself. A writer needs no read lock to read, and can become a reader by
 /// [`downgrade`](WriteGuard::downgrade). A reader cannot become a writer, because two readers that both tried would
-/// wait for each other. A [`Lock`] of another session at the same path counts as a writer; see there for the limits.
+/// wait for each other. A [`Lock`] or a [`Leadership`](super::Leadership) at the same path counts as a writer.
 ///
 /// Curator or kazoo clients can share the lock if they use the same path. Never use both: they do not exclude each other. For
 /// kazoo, the client needs [persistent parents](Client::with_persistent_parents). With Curator, use

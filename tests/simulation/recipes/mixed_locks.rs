@@ -1,9 +1,7 @@
-//! Different kinds of locks at one path.
+//! Different recipes at one path.
 
-use std::any::Any;
 use std::time::Duration;
 
-use futures::FutureExt as _;
 use futures::future::{join, join_all};
 
 use quorate::SeededRng;
@@ -21,41 +19,40 @@ enum Kind {
     Lock,
     Read,
     Write,
+    Lead,
 }
 
-const KINDS: [Kind; 3] = [Kind::Lock, Kind::Read, Kind::Write];
+const KINDS: [Kind; 4] = [Kind::Lock, Kind::Read, Kind::Write, Kind::Lead];
 
-/// Returns the guard.
-async fn take(client: &Client, kind: Kind) -> Box<dyn Any> {
+/// Runs `work` while holding the path.
+async fn hold(client: &Client, kind: Kind, work: impl AsyncFn()) {
+    let shared = RwLock::new(client, PATH).unwrap();
     match kind {
-        Kind::Lock => Box::new(Lock::new(client, PATH).unwrap().acquire().await.unwrap()),
-        Kind::Read => Box::new(RwLock::new(client, PATH).unwrap().read().await.unwrap()),
-        Kind::Write => Box::new(RwLock::new(client, PATH).unwrap().write().await.unwrap()),
+        Kind::Lock => drop((Lock::new(client, PATH).unwrap().acquire().await.unwrap(), work().await)),
+        Kind::Read => drop((shared.read().await.unwrap(), work().await)),
+        Kind::Write => drop((shared.write().await.unwrap(), work().await)),
+        Kind::Lead => Leadership::new(client, PATH).unwrap().lead(|_| work()).await.unwrap(),
     }
 }
 
 #[test]
-fn sessions_that_take_one_kind_or_both_exclude_each_other_and_all_finish() {
+fn path_has_one_holder_whichever_recipes_and_sessions_meet_there() {
     check(SEEDS, async |world: World| {
-        let (outer_holders, inner_holders) = (Referee::default(), Referee::default());
+        let (holders, clients) = (Referee::default(), [world.client(), world.client()]);
         let contend = async |number: u64| {
-            let client = world.client();
             let mut rng = SeededRng::seed_from_u64(world.seed() * 10 + number);
             for _ in 0..10 {
-                let [outer, inner] = [(); 2].map(|()| KINDS[rng.below(3) as usize]);
-                let _outer = take(&client, outer).await;
-                match outer {
-                    Kind::Read => outer_holders.enter_shared(number, usize::MAX),
-                    Kind::Lock | Kind::Write => outer_holders.enter(number),
-                }
-                world.sleep(Duration::from_millis(rng.below(30))).await;
-                if (outer == Kind::Lock) != (inner == Kind::Lock) {
-                    let _inner = take(&client, inner).await;
-                    inner_holders.enter(number);
-                    world.sleep(Duration::from_millis(rng.below(30))).await;
-                    inner_holders.leave(number);
-                }
-                outer_holders.leave(number);
+                let (kind, duration) = (KINDS[rng.below(4) as usize], Duration::from_millis(rng.below(30)));
+                let work = async || {
+                    if kind == Kind::Read {
+                        holders.enter_shared(number, usize::MAX)
+                    } else {
+                        holders.enter(number)
+                    }
+                    world.sleep(duration).await;
+                    holders.leave(number);
+                };
+                hold(&clients[number as usize % 2], kind, work).await;
             }
         };
         assert!(world.timeout(20 * SECOND, join_all((0..5).map(contend))).await.is_some());
@@ -64,64 +61,17 @@ fn sessions_that_take_one_kind_or_both_exclude_each_other_and_all_finish() {
 }
 
 #[test]
-fn guard_that_was_just_dropped_does_not_let_its_session_pass_a_waiter() {
-    check(SEEDS, async |world: World| {
-        let (client, other) = (world.client(), world.client());
-        let guard = take(&client, Kind::Write).await;
-        let lock_after_drop = async {
+fn candidate_behind_a_writer_is_not_reported_as_the_leader() {
+    check(0..1, async |world: World| {
+        let writer = RwLock::new(&world.client(), PATH).unwrap().write().await.unwrap();
+        let leadership = Leadership::new(&world.client(), PATH).unwrap().named("ann");
+        let observe = async {
             world.sleep(SECOND).await;
-            drop(guard);
-            Lock::new(&client, PATH).unwrap().try_acquire().await.unwrap()
+            let mut leaders = leadership.leaders();
+            assert_eq!(leaders.next().await, Ok(None));
+            drop(writer);
+            assert_eq!(leaders.next().await.unwrap().unwrap().name, "ann");
         };
-        let (_waiter, lock) = join(take(&other, Kind::Write), lock_after_drop).await;
-        assert!(lock.is_none());
-    });
-}
-
-#[test]
-fn lock_of_a_reader_waits_for_the_other_readers() {
-    check(0..1, async |world: World| {
-        let client = world.client();
-        let _own = take(&client, Kind::Read).await;
-        let other = take(&world.client(), Kind::Read).await;
-        let lock = Lock::new(&client, PATH).unwrap();
-        assert!(lock.try_acquire().await.unwrap().is_none());
-        drop(other);
-        assert!(lock.acquire_within(SECOND).await.unwrap().is_some());
-    });
-}
-
-#[test]
-fn leadership_excludes_a_lock_but_no_writer() {
-    check(0..1, async |world: World| {
-        let other = &world.client();
-        let earlier = take(other, Kind::Write).await;
-        let leadership = Leadership::new(&world.client(), PATH).unwrap();
-        assert_eq!(world.timeout(SECOND, leadership.lead(async |_| ())).await, Some(Ok(())));
-        drop(earlier);
-        let work = |_| async move {
-            assert!(Lock::new(other, PATH).unwrap().try_acquire().await.unwrap().is_none());
-            assert!(RwLock::new(other, PATH).unwrap().try_write().await.unwrap().is_some());
-        };
-        leadership.lead(work).await.unwrap();
-    });
-}
-
-#[test]
-fn holder_can_nest_while_two_tasks_of_another_session_wait_for_both_kinds() {
-    use Kind::{Lock, Read, Write};
-    check(0..1, async |world: World| {
-        let (holder, single, double) = (world.client(), world.client(), world.client());
-        let visit = async |seconds: u32, client: &Client, kind| {
-            world.sleep(seconds * SECOND).await;
-            drop(take(client, kind).await);
-        };
-        for (outer, inner) in [(Lock, Write), (Read, Lock), (Write, Lock)] {
-            let guard = take(&holder, outer).await;
-            let waiting =
-                join_all([visit(0, &single, Write), visit(1, &double, outer), visit(2, &double, inner)]);
-            let nesting = visit(3, &holder, inner).map(|()| drop(guard));
-            assert!(world.timeout(4 * SECOND, join(waiting, nesting)).await.is_some(), "{outer:?}");
-        }
+        join(leadership.lead(|_| world.sleep(SECOND)), observe).await.0.unwrap();
     });
 }

@@ -2,7 +2,9 @@ use std::error::Error;
 use std::fmt::{self, Debug, Display, Formatter};
 use std::future::{pending, ready};
 
-use quorate::recipes::{Config, Leadership, Lock, Mirror, Queue, Semaphore, Shard, Shards, contenders};
+use quorate::recipes::{
+    Config, Leadership, Lock, Mirror, Queue, RwLock, Semaphore, Shard, Shards, contenders,
+};
 use quorate::service::{BoxError, SessionScope};
 use quorate_sim::World;
 use tokio::time::sleep;
@@ -272,5 +274,20 @@ fn flush_without_a_grace_period_warns_once() {
         for (path, warnings) in [("/inline", 1), ("/tasks", 1), ("/with-grace", 0), ("/no-flush", 0)] {
             log.assert_count(&[path, "no grace period"], warnings);
         }
+    });
+}
+
+#[test]
+fn session_that_waits_behind_its_own_guard_of_a_different_recipe_is_warned() {
+    quorate_sim::check(0..1, async |world: World| {
+        let (log, client) = (Log::start(Level::WARN), world.client());
+        let (lock, shared) = (Lock::new(&client, "/index").unwrap(), RwLock::new(&client, "/index").unwrap());
+        let guard = lock.acquire().await.unwrap();
+        assert!(world.timeout(seconds(1), lock.acquire()).await.is_none());
+        drop(guard);
+        let _reader = shared.read().await.unwrap();
+        log.assert_count(&["its own session"], 0);
+        assert!(world.timeout(seconds(1), lock.acquire()).await.is_none());
+        log.assert_count(&["a different recipe of its own session", "/index"], 1);
     });
 }
