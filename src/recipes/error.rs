@@ -31,6 +31,9 @@ pub enum RecipeError {
     /// The registration has ended, and its node is gone.
     #[error("the registration has ended; see its driver's result for the reason, then register again")]
     Ended,
+    /// A lock or a permit was not free, or did not become free in time. This client holds nothing, and has left the line.
+    #[error("{0} is busy; try again later, or wait for it without a timeout")]
+    Busy(ZnodePath),
     /// The queue has as many items as its bound allows. Nothing was added.
     #[error("the queue {0} is full; retry after consumers have removed some items")]
     Full(ZnodePath),

@@ -5,7 +5,7 @@ use crate::client::Client;
 use crate::types::PathError;
 
 use super::exclusion::Kind;
-use super::place::within;
+use super::place::acquire_within;
 use super::{Guard, Lock, RecipeError};
 
 /// A lock that is held either by any number of readers or by one writer. Clients acquire it in the order of arrival.
@@ -65,25 +65,21 @@ impl RwLock {
         self.0.acquire_as(Kind::Reader).await
     }
 
-    /// Like [`read`](Self::read), but returns `None` if this takes longer than `timeout`.
-    ///
-    /// Check the result with `let Some(guard) = … else`, because `?` alone continues without the lock after a timeout.
+    /// Like [`read`](Self::read), but fails with [`Busy`](RecipeError::Busy) if this takes longer than `timeout`.
     ///
     /// # Errors
     ///
-    /// Returns the same errors as [`read`](Self::read).
-    pub async fn read_within(&self, timeout: Duration) -> Result<Option<Guard>, RecipeError> {
-        within(&self.0.client, timeout, self.read()).await
+    /// Also returns the same errors as [`read`](Self::read).
+    pub async fn read_within(&self, timeout: Duration) -> Result<Guard, RecipeError> {
+        acquire_within(&self.0.client, &self.0.path, timeout, self.read()).await
     }
 
-    /// Acquires the lock to read, if no client writes or waits to write. Otherwise returns `None`.
-    ///
-    /// Bind the guard with `if let Some(guard)`, because `is_some()` releases it before your code runs.
+    /// Acquires the lock to read, if no client writes or waits to write. Otherwise fails with [`Busy`](RecipeError::Busy).
     ///
     /// # Errors
     ///
-    /// Returns the same errors as [`read`](Self::read).
-    pub async fn try_read(&self) -> Result<Option<Guard>, RecipeError> {
+    /// Also returns the same errors as [`read`](Self::read).
+    pub async fn try_read(&self) -> Result<Guard, RecipeError> {
         self.0.try_acquire_as(Kind::Reader).await
     }
 
@@ -97,26 +93,22 @@ impl RwLock {
         Ok(self.writer(self.0.acquire_as(Kind::Writer).await?))
     }
 
-    /// Like [`write`](Self::write), but returns `None` if this takes longer than `timeout`.
-    ///
-    /// Check the result with `let Some(guard) = … else`, because `?` alone continues without the lock after a timeout.
+    /// Like [`write`](Self::write), but fails with [`Busy`](RecipeError::Busy) if this takes longer than `timeout`.
     ///
     /// # Errors
     ///
-    /// Returns the same errors as [`write`](Self::write).
-    pub async fn write_within(&self, timeout: Duration) -> Result<Option<WriteGuard>, RecipeError> {
-        within(&self.0.client, timeout, self.write()).await
+    /// Also returns the same errors as [`write`](Self::write).
+    pub async fn write_within(&self, timeout: Duration) -> Result<WriteGuard, RecipeError> {
+        acquire_within(&self.0.client, &self.0.path, timeout, self.write()).await
     }
 
-    /// Acquires the lock to write, if no client holds it or waits for it. Otherwise returns `None`.
-    ///
-    /// Bind the guard with `if let Some(guard)`, because `is_some()` releases it before your code runs.
+    /// Acquires the lock to write, if no client holds it or waits for it. Otherwise fails with [`Busy`](RecipeError::Busy).
     ///
     /// # Errors
     ///
-    /// Returns the same errors as [`write`](Self::write).
-    pub async fn try_write(&self) -> Result<Option<WriteGuard>, RecipeError> {
-        Ok(self.0.try_acquire_as(Kind::Writer).await?.map(|guard| self.writer(guard)))
+    /// Also returns the same errors as [`write`](Self::write).
+    pub async fn try_write(&self) -> Result<WriteGuard, RecipeError> {
+        Ok(self.writer(self.0.try_acquire_as(Kind::Writer).await?))
     }
 
     fn writer(&self, guard: Guard) -> WriteGuard {

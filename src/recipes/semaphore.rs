@@ -3,7 +3,7 @@ use std::time::Duration;
 use crate::client::Client;
 use crate::types::{PathError, ZnodePath};
 
-use super::place::{NameMarkers, Place, names, within};
+use super::place::{NameMarkers, Place, acquire_within, names};
 use super::{Guard, Lock, RecipeError};
 
 /// The marker in the node names of Curator's permits.
@@ -31,6 +31,7 @@ const PERMIT: NameMarkers = &["-lease-"];
 #[derive(Clone, Debug)]
 #[doc(alias("InterProcessSemaphore"))]
 pub struct Semaphore {
+    path: ZnodePath,
     /// Only the client that holds this lock waits for a permit. Releasing a permit therefore wakes only one client.
     turn: Lock,
     /// The parent of the permits' nodes.
@@ -47,7 +48,12 @@ impl Semaphore {
     /// Returns an error if the path is invalid.
     pub fn new(client: &Client, path: impl AsRef<str>, permits: usize) -> Result<Self, PathError> {
         let path = ZnodePath::parse(path)?;
-        Ok(Self { turn: Lock::new(client, path.join("locks")?)?, leases: path.join("leases")?, permits })
+        Ok(Self {
+            turn: Lock::new(client, path.join("locks")?)?,
+            leases: path.join("leases")?,
+            path,
+            permits,
+        })
     }
 
     /// Sets the name that people see when they look up who holds the permits.
@@ -72,35 +78,31 @@ impl Semaphore {
         Ok(Guard::new(place))
     }
 
-    /// Like [`acquire`](Self::acquire), but returns `None` if this takes longer than `timeout`.
-    ///
-    /// Check the result with `let Some(guard) = … else`, because `?` alone continues without a permit after a timeout.
+    /// Like [`acquire`](Self::acquire), but fails with [`Busy`](RecipeError::Busy) if this takes longer than `timeout`.
     ///
     /// # Errors
     ///
-    /// Returns the same errors as [`acquire`](Self::acquire).
-    pub async fn acquire_within(&self, timeout: Duration) -> Result<Option<Guard>, RecipeError> {
-        within(&self.turn.client, timeout, self.acquire()).await
+    /// Also returns the same errors as [`acquire`](Self::acquire).
+    pub async fn acquire_within(&self, timeout: Duration) -> Result<Guard, RecipeError> {
+        acquire_within(&self.turn.client, &self.path, timeout, self.acquire()).await
     }
 
-    /// Acquires a permit if one is free. Otherwise returns `None`.
-    ///
-    /// Bind the guard with `if let Some(guard)`, because `is_some()` releases it before your code runs.
+    /// Acquires a permit if one is free. Otherwise fails with [`Busy`](RecipeError::Busy).
     ///
     /// # Errors
     ///
-    /// Returns the same errors as [`acquire`](Self::acquire). While the disks are full, it fails with
+    /// Also returns the same errors as [`acquire`](Self::acquire). While the disks are full, it fails with
     /// [`DiskFull`](crate::ErrorCode::DiskFull).
-    pub async fn try_acquire(&self) -> Result<Option<Guard>, RecipeError> {
+    pub async fn try_acquire(&self) -> Result<Guard, RecipeError> {
         // Skips the `turn` lock. A permit can be free even while another client holds that lock: that client may be
         // about to take one of several free permits.
         let place = Place::try_join(&self.turn.client, &self.leases, PERMIT, &self.turn.name).await?;
         if place.count_in_front(PERMIT).await? < self.permits {
-            return Ok(Some(Guard::new(place)));
+            return Ok(Guard::new(place));
         }
         place.leave().await?;
         self.report_lost_permits().await?;
-        Ok(None)
+        Err(RecipeError::Busy(self.path.clone()))
     }
 
     /// Logs the lost permits that this client has not dropped, if no permit is free.

@@ -8,7 +8,7 @@ use crate::client::{Client, Multi};
 use crate::types::{PathError, WriteResult, ZnodePath};
 
 use super::guard::write_while_held;
-use super::place::within;
+use super::place::acquire_within;
 use super::{Guard, Lock, Loss, RecipeError};
 
 /// Several [`Lock`]s that a client holds together: either all of them, or none.
@@ -72,34 +72,34 @@ impl MultiLock {
         held.checked().await
     }
 
-    /// Like [`acquire`](Self::acquire), but returns `None` if this takes longer than `timeout`.
-    ///
-    /// Check the result with `let Some(guard) = … else`, because `?` alone continues without the locks after a timeout.
+    /// Like [`acquire`](Self::acquire), but fails with [`Busy`](RecipeError::Busy) if this takes longer than `timeout`. The error
+    /// has the first path.
     ///
     /// # Errors
     ///
-    /// Returns the same errors as [`acquire`](Self::acquire).
-    pub async fn acquire_within(&self, timeout: Duration) -> Result<Option<MultiGuard>, RecipeError> {
-        within(&self.client, timeout, self.acquire()).await
+    /// Also returns the same errors as [`acquire`](Self::acquire).
+    pub async fn acquire_within(&self, timeout: Duration) -> Result<MultiGuard, RecipeError> {
+        let first = self.locks.first().map_or_else(ZnodePath::root, |lock| lock.path.clone());
+        acquire_within(&self.client, &first, timeout, self.acquire()).await
     }
 
-    /// Acquires the locks if no client holds or waits for any of them. Otherwise returns `None`.
-    ///
-    /// Bind the guard with `if let Some(guard)`, because `is_some()` releases it before your code runs.
+    /// Acquires the locks if no client holds or waits for any of them. Otherwise fails with [`Busy`](RecipeError::Busy).
     ///
     /// # Errors
     ///
-    /// Returns the same errors as [`acquire`](Self::acquire).
-    pub async fn try_acquire(&self) -> Result<Option<MultiGuard>, RecipeError> {
+    /// Also returns the same errors as [`acquire`](Self::acquire).
+    pub async fn try_acquire(&self) -> Result<MultiGuard, RecipeError> {
         let mut held = self.none();
         for lock in &self.locks {
-            let Some(guard) = lock.try_acquire().await? else {
-                held.release().await?;
-                return Ok(None);
-            };
-            held.guards.push(guard);
+            match lock.try_acquire().await {
+                Err(busy @ RecipeError::Busy(_)) => {
+                    held.release().await?;
+                    return Err(busy);
+                }
+                guard => held.guards.push(guard?),
+            }
         }
-        held.checked().await.map(Some)
+        held.checked().await
     }
 
     fn none(&self) -> MultiGuard {

@@ -76,7 +76,7 @@ fn request_behind_a_lost_guard_of_its_own_client_is_an_error() {
             [1, 2].map(|permits| Semaphore::new(&client, format!("/{permits}"), permits).unwrap());
         let guards = [lock.acquire().await, shared.read().await, one.acquire().await, two.acquire().await];
         let (guards, all) = (guards.map(Result::unwrap), several.acquire().await.unwrap());
-        assert!(lock.try_acquire().await.unwrap().is_none());
+        assert!(lock.try_acquire().await.is_err());
         client.delete(all.guards()[1].path()).await.unwrap();
         all.lost().await;
         clock.end_lease();

@@ -37,10 +37,17 @@ macro_rules! acquire {
     ($how:expr, $lock:expr, $wait:ident, $within:ident, $try:ident) => {
         match $how {
             How::Wait => Some(Box::new($lock.$wait().await?) as Held),
-            How::Within(timeout) => $lock.$within(timeout).await?.map(|held| Box::new(held) as Held),
-            How::Try => $lock.$try().await?.map(|held| Box::new(held) as Held),
+            How::Within(timeout) => unless_busy($lock.$within(timeout).await)?,
+            How::Try => unless_busy($lock.$try().await)?,
         }
     };
+}
+
+fn unless_busy(attempt: Result<impl Any + Send, RecipeError>) -> Result<Option<Held>, RecipeError> {
+    match attempt {
+        Err(RecipeError::Busy(_)) => Ok(None),
+        held => Ok(Some(Box::new(held?))),
+    }
 }
 
 impl Recipe {

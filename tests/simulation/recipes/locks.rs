@@ -9,7 +9,8 @@ use quorate::{ErrorCode, ExpectedVersion, Refusal, SeededRng, Zxid};
 use quorate_sim::{Latency, World, WorldConfig};
 
 use super::support::{
-    FEW_SEEDS, Referee, SEEDS, assert_nothing_left, check, check_with, is_lost_within, options, take_turns,
+    Busy as _, FEW_SEEDS, Referee, SEEDS, assert_nothing_left, check, check_with, is_lost_within, options,
+    take_turns,
 };
 
 #[test]
@@ -28,8 +29,8 @@ fn holders_follow_in_the_order_of_arrival_with_growing_tokens() {
             })
         });
         world.sleep(Duration::from_secs(1)).await;
-        assert!(lock.try_acquire().await.unwrap().is_none());
-        assert!(lock.acquire_within(Duration::from_millis(10)).await.unwrap().is_none());
+        assert!(lock.try_acquire().await.is_busy());
+        assert!(lock.acquire_within(Duration::from_millis(10)).await.is_busy());
         let waiting = contenders(&client, "/locks/a").await.unwrap();
         first.release().await.unwrap();
         for other in others {
@@ -52,7 +53,7 @@ fn free_lock_takes_one_round_trip() {
         client.create("/lock", "").await.unwrap();
         let lock = Lock::new(&client, "/lock").unwrap();
         world.timeout(limit, lock.acquire()).await.unwrap().unwrap().release().await.unwrap();
-        world.timeout(limit, lock.try_acquire()).await.unwrap().unwrap().unwrap().release().await.unwrap();
+        world.timeout(limit, lock.try_acquire()).await.unwrap().unwrap().release().await.unwrap();
         let shared = RwLock::new(&client, "/lock").unwrap();
         world.timeout(limit, shared.read()).await.unwrap().unwrap().release().await.unwrap();
         world.timeout(limit, shared.write()).await.unwrap().unwrap().release().await.unwrap();
@@ -70,7 +71,7 @@ fn try_acquire_gets_a_lock_whose_release_arrives_just_after_its_own_request() {
         let attempt = world.spawn(async move { Lock::new(&second, "/lock")?.try_acquire().await });
         world.sleep(one_way / 2).await;
         drop(guard);
-        assert!(attempt.await.unwrap().unwrap().is_some());
+        assert!(attempt.await.unwrap().is_ok());
     });
 }
 
@@ -157,7 +158,7 @@ fn rcp_01_node_of_the_previous_session_does_not_give_the_lock_to_the_new_one() {
         // The process restarts before its old session has expired.
         process.kill();
         let client = process.client_with(options());
-        assert!(lock(&client).try_acquire().await.unwrap().is_none());
+        assert!(lock(&client).try_acquire().await.is_busy());
         let guard = lock(&client).acquire().await.unwrap();
         assert!(client.exists(before.path()).await.unwrap().is_none() && guard.token() > before.token());
         let owner = client.get(guard.path()).await.unwrap().stat.ephemeral_owner;
@@ -243,7 +244,7 @@ fn rcp_05_contenders_that_come_and_go_leave_the_nodes_of_others() {
             let process = world.process();
             let lock = Lock::new(&process.client_with(options()), "/locks/a").unwrap();
             let timeout = Duration::from_micros(rng.below(100_000));
-            let attempt = process.spawn(async move { lock.acquire_within(timeout).await.unwrap().is_none() });
+            let attempt = process.spawn(async move { lock.acquire_within(timeout).await.is_busy() });
             world.sleep(Duration::from_micros(rng.below(100_000))).await;
             process.disconnect();
             assert!(attempt.await.unwrap());
@@ -262,10 +263,10 @@ fn rcp_09_guard_ends_with_its_session_though_another_client_of_the_process_lives
         let (client, other) = (process.client(), process.client());
         let guard = Lock::new(&client, "/locks/a").unwrap().acquire().await.unwrap();
         let lock = Lock::new(&other, "/locks/a").unwrap();
-        assert!(lock.try_acquire().await.unwrap().is_none());
+        assert!(lock.try_acquire().await.is_busy());
         client.close().await.unwrap();
         assert_eq!(guard.lost().await, Loss::Session);
-        assert!(lock.try_acquire().await.unwrap().unwrap().token() > guard.token());
+        assert!(lock.try_acquire().await.unwrap().token() > guard.token());
         let late = guard.write(|multi| multi.set("/", "late", ExpectedVersion::Any)).await;
         assert_eq!(late, Err(RecipeError::Client(ClientError::Closed)));
     });

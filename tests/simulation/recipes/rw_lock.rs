@@ -4,7 +4,9 @@ use quorate::client::Client;
 use quorate::recipes::{Loss, RecipeError, RwLock, contenders};
 use quorate_sim::World;
 
-use super::support::{Referee, SEEDS, assert_nothing_left, check, dropped_after, is_lost_within, take_turns};
+use super::support::{
+    Busy as _, Referee, SEEDS, assert_nothing_left, check, dropped_after, is_lost_within, take_turns,
+};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -17,15 +19,15 @@ fn readers_share_the_lock_and_exclude_writers() {
     check(SEEDS, async |world: World| {
         let (client, other) = (world.client(), world.client());
         let first = lock(&client).named("ann").read().await.unwrap();
-        let second = lock(&other).named("bob").try_read().await.unwrap().unwrap();
-        assert!(lock(&other).try_write().await.unwrap().is_none());
+        let second = lock(&other).named("bob").try_read().await.unwrap();
+        assert!(lock(&other).try_write().await.is_busy());
         let holders = contenders(&client, "/locks/rw").await.unwrap();
         assert_eq!(holders.iter().map(|holder| &*holder.name).collect::<Vec<_>>(), ["ann", "bob"]);
         first.release().await.unwrap();
-        assert!(lock(&client).write_within(SECOND).await.unwrap().is_none());
+        assert!(lock(&client).write_within(SECOND).await.is_busy());
         second.release().await.unwrap();
-        let writer = lock(&client).try_write().await.unwrap().unwrap();
-        assert!(lock(&other).try_read().await.unwrap().is_none());
+        let writer = lock(&client).try_write().await.unwrap();
+        assert!(lock(&other).try_read().await.is_busy());
         writer.release().await.unwrap();
         assert_nothing_left(&world, &client).await;
     });
@@ -44,7 +46,7 @@ fn rcp_32_reader_waits_only_for_writers_that_came_before_it() {
         world.sleep(SECOND).await;
         writer.release().await.unwrap();
         let reader = world.timeout(SECOND, reader).await.expect("a later writer blocked the reader").unwrap();
-        assert!(lock(&client).try_read().await.unwrap().is_none(), "a new reader overtook a waiting writer");
+        assert!(lock(&client).try_read().await.is_busy(), "a new reader overtook a waiting writer");
         reader.release().await.unwrap();
         later.await.unwrap().release().await.unwrap();
     });
@@ -55,10 +57,10 @@ fn rcp_33_client_that_holds_the_lock_waits_for_itself() {
     check(SEEDS, async |world: World| {
         let lock = lock(&world.client());
         let writer = lock.write().await.unwrap();
-        assert!(lock.try_write().await.unwrap().is_none() && lock.try_read().await.unwrap().is_none());
+        assert!(lock.try_write().await.is_busy() && lock.try_read().await.is_busy());
         drop(writer);
         let reader = lock.read().await.unwrap();
-        assert!(lock.write_within(SECOND).await.unwrap().is_none());
+        assert!(lock.write_within(SECOND).await.is_busy());
         drop(reader);
     });
 }
@@ -134,11 +136,11 @@ fn locks_of_curator_and_kazoo_are_respected() {
         ] {
             let path = format!("/locks/rw/{name}");
             let foreign = other.create(&*path, "").ephemeral().sequential().await.unwrap();
-            assert!(lock(&client).try_write().await.unwrap().is_none(), "{name}");
-            assert_eq!(lock(&client).try_read().await.unwrap().is_none(), excludes_readers, "{name}");
+            assert!(lock(&client).try_write().await.is_busy(), "{name}");
+            assert_eq!(lock(&client).try_read().await.is_busy(), excludes_readers, "{name}");
             other.delete(&foreign.path).await.unwrap();
         }
-        assert!(lock(&client).try_write().await.unwrap().is_some());
+        assert!(lock(&client).try_write().await.is_ok());
     });
 }
 

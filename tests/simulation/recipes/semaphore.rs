@@ -5,7 +5,9 @@ use quorate::recipes::{RecipeError, Semaphore, contenders};
 use quorate::{SeededRng, ZnodePath};
 use quorate_sim::World;
 
-use super::support::{Referee, SEEDS, assert_nothing_left, check, is_lost_within, take_turns, watched_paths};
+use super::support::{
+    Busy as _, Referee, SEEDS, assert_nothing_left, check, is_lost_within, take_turns, watched_paths,
+};
 
 fn semaphore(client: &Client) -> Semaphore {
     Semaphore::new(client, "/permits", 2).unwrap()
@@ -16,8 +18,8 @@ fn clients_wait_in_order_and_only_the_first_watches_the_permits() {
     check(SEEDS, async |world: World| {
         let client = world.client();
         let first = semaphore(&client).named("ann").acquire().await.unwrap();
-        let second = semaphore(&client).named("bob").try_acquire().await.unwrap().unwrap();
-        assert!(semaphore(&client).try_acquire().await.unwrap().is_none());
+        let second = semaphore(&client).named("bob").try_acquire().await.unwrap();
+        assert!(semaphore(&client).try_acquire().await.is_busy());
         let waiting = ["cid", "dan", "eve"].map(|name| {
             let semaphore = semaphore(&world.client()).named(name);
             let sleep = world.sleep(Duration::from_secs(u64::from(name.as_bytes()[0] - b'b')));
@@ -61,14 +63,14 @@ fn rcp_35_no_permit_is_lost_or_added_by_reconnects() {
             for holder in holders {
                 guards.push(holder.await.unwrap());
             }
-            assert!(semaphore(&other).try_acquire().await.unwrap().is_none());
+            assert!(semaphore(&other).try_acquire().await.is_busy());
             for guard in guards {
                 process.disconnect();
                 guard.release().await.unwrap();
             }
         }
         let all = [semaphore(&other).try_acquire().await, semaphore(&other).try_acquire().await];
-        assert!(all.iter().all(|permit| matches!(permit, Ok(Some(_)))));
+        assert!(all.iter().all(Result::is_ok));
     });
 }
 

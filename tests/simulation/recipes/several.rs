@@ -4,7 +4,7 @@ use quorate::recipes::{Lock, Loss, MultiLock, RecipeError, contenders};
 use quorate::{ExpectedVersion, SeededRng};
 use quorate_sim::World;
 
-use super::support::{SEEDS, assert_nothing_left, check};
+use super::support::{Busy as _, SEEDS, assert_nothing_left, check};
 
 #[test]
 fn clients_that_list_the_locks_in_different_orders_do_not_deadlock() {
@@ -37,10 +37,10 @@ fn all_locks_are_held_or_none() {
         let (client, other) = (world.client(), world.client());
         let locks = MultiLock::new(&client, ["/l/b", "/l/a"]).unwrap().named("ann");
         let held = Lock::new(&other, "/l/b").unwrap().acquire().await.unwrap();
-        assert!(locks.try_acquire().await.unwrap().is_none());
+        assert!(locks.try_acquire().await.is_busy());
         assert!(contenders(&other, "/l/a").await.unwrap().is_empty());
         held.release().await.unwrap();
-        let held = locks.try_acquire().await.unwrap().unwrap();
+        let held = locks.try_acquire().await.unwrap();
         held.write(|multi| multi.set("/", "early", ExpectedVersion::Any)).await.unwrap();
         // Losing one lock counts as a loss, even though the other is still held.
         let lost = held.guards()[1].path();

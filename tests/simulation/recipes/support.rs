@@ -223,3 +223,14 @@ pub(crate) async fn is_lost_within(
     let end = client.clock().sleep_until(client.clock().now().time + duration);
     matches!(select(pin!(lost), end).await, Either::Left(_))
 }
+
+/// The result of an attempt to acquire something.
+pub(crate) trait Busy {
+    fn is_busy(&self) -> bool;
+}
+
+impl<G> Busy for Result<G, RecipeError> {
+    fn is_busy(&self) -> bool {
+        matches!(self, Err(RecipeError::Busy(_)))
+    }
+}

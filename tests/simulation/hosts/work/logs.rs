@@ -173,8 +173,8 @@ fn only_a_contended_lock_has_a_span_and_only_at_debug_level() {
         let _held = (lock.acquire().await.unwrap(), permits.acquire().await.unwrap());
         log.assert_count(&["lock_wait"], 0);
         let request = async {
-            assert!(lock.acquire_within(seconds(3)).await.unwrap().is_none());
-            assert!(permits.acquire_within(seconds(3)).await.unwrap().is_none());
+            assert!(lock.acquire_within(seconds(3)).await.is_err());
+            assert!(permits.acquire_within(seconds(3)).await.is_err());
         };
         request.instrument(tracing::info_span!("request")).await;
         for path in ["/lock", "/permits"] {

@@ -117,8 +117,8 @@ impl Contender {
         let (lock, asked) = (Lock::new(client, LOCK)?, self.world.inner().holders.ask());
         let patience = self.duration();
         let guard = match self.rng.below(8) {
-            0 => lock.try_acquire().await?,
-            1 => lock.acquire_within(patience).await?,
+            0 => unless_busy(lock.try_acquire().await)?,
+            1 => unless_busy(lock.acquire_within(patience).await)?,
             _ => Some(lock.acquire().await?),
         };
         let Some(guard) = guard else { return Ok(()) };
@@ -208,6 +208,14 @@ impl Contender {
     fn duration(&mut self) -> Duration {
         let micros = 4_000 << self.rng.below(8);
         Duration::from_micros(micros + self.rng.below(micros))
+    }
+}
+
+/// Returns `None` if a lock or a permit was not free.
+fn unless_busy<G>(acquired: Result<G, RecipeError>) -> Result<Option<G>, RecipeError> {
+    match acquired {
+        Err(RecipeError::Busy(_)) => Ok(None),
+        guard => guard.map(Some),
     }
 }
 

@@ -7,7 +7,7 @@ use futures::future::{Either, select};
 use quorate::client::Client;
 use quorate::recipes::{RecipeError, RwLock, Semaphore};
 
-use super::{Contender, last_write};
+use super::{Contender, last_write, unless_busy};
 use crate::CoveragePoint;
 use crate::checks::Access;
 
@@ -24,8 +24,8 @@ impl Contender {
     async fn read(&mut self, lock: &RwLock) -> Result<(), RecipeError> {
         let (asked, patience) = (self.world.inner().holders.ask(), self.duration());
         let guard = match self.rng.below(8) {
-            0 => lock.try_read().await?,
-            1 => lock.read_within(patience).await?,
+            0 => unless_busy(lock.try_read().await)?,
+            1 => unless_busy(lock.read_within(patience).await)?,
             _ => Some(lock.read().await?),
         };
         let Some(guard) = guard else { return Ok(()) };
@@ -38,8 +38,8 @@ impl Contender {
         let (asked, patience, duration) =
             (self.world.inner().holders.ask(), self.duration(), self.duration());
         let writer = match self.rng.below(8) {
-            0 => lock.try_write().await?,
-            1 => lock.write_within(patience).await?,
+            0 => unless_busy(lock.try_write().await)?,
+            1 => unless_busy(lock.write_within(patience).await)?,
             _ => Some(lock.write().await?),
         };
         let Some(writer) = writer else { return Ok(()) };
@@ -67,8 +67,8 @@ impl Contender {
         let semaphore = Semaphore::new(client, SEMAPHORE, PERMITS)?;
         let (asked, patience) = (self.world.inner().holders.ask(), self.duration());
         let permit = match self.rng.below(8) {
-            0 | 1 => semaphore.try_acquire().await?,
-            2 => semaphore.acquire_within(patience).await?,
+            0 | 1 => unless_busy(semaphore.try_acquire().await)?,
+            2 => unless_busy(semaphore.acquire_within(patience).await)?,
             _ => Some(semaphore.acquire().await?),
         };
         let Some(permit) = permit else { return Ok(()) };
