@@ -345,6 +345,8 @@ def allowed(request, a, b):
         return "null-path"
     if kind in ("check_watches", "remove_watches") and (a, b) in [(0, -121), (-5, -121)]:
         return "check-watches"
+    if kind in ("check_watches", "remove_watches") and (a, b) == (-121, 0):
+        return "watch-on-unreadable-node"
     # Inside a multi, ZooKeeper 3.8.0 responds to `create2` as it does to `create`. Later versions, and quorate, include the Stat.
     if kind == "multi" and ((a, b) == (1, 15) or isinstance(a, tuple) and isinstance(b, tuple) and a == b[:1]):
         return "create2-in-multi"
