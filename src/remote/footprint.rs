@@ -7,8 +7,9 @@
 
 use std::collections::BTreeSet;
 
-use crate::peer::{ReadLevel, Request, WatchRequest};
-use crate::types::{Query, Read, RequestPath, Write};
+use crate::client::parts::Part;
+use crate::peer::{ReadLevel, Request};
+use crate::types::RequestPath;
 
 /// A deeper subtree is treated as the whole subtree of its ancestor at this depth, which bounds the work for one path.
 const MAX_DEPTH: usize = 16;
@@ -26,15 +27,6 @@ enum Access {
     /// A read whose reply may arrive before those of earlier requests.
     LocalRead,
     Write,
-}
-
-#[derive(Debug)]
-enum Part {
-    /// The data, ACL and stat of a node, and the names of its children.
-    Node(RequestPath),
-    /// A node that is created or deleted, which also changes its parent.
-    Child(RequestPath),
-    Subtree(RequestPath),
 }
 
 /// Returns the tags of the replies that must be sent. `requests` are the unanswered requests with their tags, the newest first.
@@ -57,59 +49,15 @@ pub(super) fn indispensable<'a>(requests: impl Iterator<Item = (u64, &'a Footpri
 
 impl Footprint {
     pub(super) fn of(request: &Request) -> Self {
-        let mut parts = Vec::new();
         let access = match request {
-            Request::Read { read, level, .. } => {
-                add_read(read, &mut parts);
-                if *level == ReadLevel::Local { Access::LocalRead } else { Access::Read }
-            }
-            Request::Query(Query::Machine { path, .. }, _) => {
-                parts.push(Part::Node(path.clone()));
-                Access::Read
-            }
-            // A watch that is registered too late misses the events of the writes behind it.
-            Request::Query(Query::Entries { path, .. } | Query::Changes { path, .. }, _)
-            | Request::Watch(WatchRequest::Add { path, .. } | WatchRequest::Resume { path, .. }) => {
-                parts.push(Part::Subtree(path.clone()));
-                Access::Read
-            }
-            Request::CloseSession | Request::ChangeMembers(_) => {
-                parts.push(Part::Subtree("/".into()));
-                Access::Write
-            }
-            other => {
-                if let Some(write) = other.as_write() {
-                    add_write(write, &mut parts);
-                }
-                Access::Write
-            }
+            Request::Read { level: ReadLevel::Local, .. } => Access::LocalRead,
+            Request::Read { .. } | Request::Query(..) | Request::Watch(_) => Access::Read,
+            _ => Access::Write,
         };
+        let mut parts = Vec::new();
+        Part::each_read(request, &mut |part| parts.push(part));
+        Part::each_changed(request, &mut |part| parts.push(part));
         Self { access, parts }
-    }
-}
-
-fn add_read(read: &Read, parts: &mut Vec<Part>) {
-    match read {
-        Read::Get { path }
-        | Read::Exists { path }
-        | Read::Children { path }
-        | Read::ChildrenPage { path, .. }
-        | Read::Acl { path } => parts.push(Part::Node(path.clone())),
-        Read::CountDescendants { path } => parts.push(Part::Subtree(path.clone())),
-        Read::Ephemerals { prefix } => parts.push(Part::Subtree(prefix.parent_str().unwrap_or("/").into())),
-        Read::Multi(reads) => reads.iter().for_each(|read| add_read(read, parts)),
-    }
-}
-
-fn add_write(write: &Write, parts: &mut Vec<Part>) {
-    match write {
-        Write::SetData { path, .. } | Write::SetAcl { path, .. } => parts.push(Part::Node(path.clone())),
-        Write::Create { path, .. } | Write::Delete { path, .. } => parts.push(Part::Child(path.clone())),
-        Write::DeleteTree { path, .. } => {
-            parts.extend([Part::Child(path.clone()), Part::Subtree(path.clone())])
-        }
-        Write::Check { .. } => {}
-        Write::Multi(writes) => writes.iter().for_each(|write| add_write(write, parts)),
     }
 }
 
@@ -157,7 +105,7 @@ fn subtrees_with(path: &RequestPath) -> impl Iterator<Item = &str> {
 #[cfg(test)]
 pub(super) mod tests {
     use super::*;
-    use crate::types::ExpectedVersion;
+    use crate::types::{ExpectedVersion, Query, Read, Write};
 
     /// Parses a request such as `get /a`.
     pub(in crate::remote) fn footprint(text: &str) -> Footprint {
