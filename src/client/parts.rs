@@ -61,3 +61,38 @@ impl Part {
         }
     }
 }
+
+#[cfg(test)]
+pub(crate) mod tests {
+    use super::*;
+    use crate::peer::ReadLevel;
+    use crate::types::{Acl, CreateMode, ExpectedVersion};
+
+    /// Parses a request such as `get /a`.
+    pub(crate) fn request(text: &str) -> Request {
+        let (name, path) = text.split_once(' ').unwrap_or((text, ""));
+        let (path, expected) = (RequestPath::from(path), ExpectedVersion::Any);
+        let read = |read| Request::Read { read, level: ReadLevel::Session, watch: false };
+        let write = |write| Request::Write { write: Write::Multi(vec![write]), number: None };
+        match name {
+            "get" => read(Read::Get { path }),
+            "list" => read(Read::Multi(vec![Read::Children { path }])),
+            "count" => read(Read::CountDescendants { path }),
+            "ephemerals" => read(Read::Ephemerals { prefix: path }),
+            "local" => Request::Read { read: Read::Get { path }, level: ReadLevel::Local, watch: false },
+            "query" => Request::Query(Query::Machine { path, query: "".into() }, ReadLevel::Session),
+            "set" => write(Write::SetData { path, data: None, expected }),
+            "check" => write(Write::Check { path, expected }),
+            "delete" => write(Write::Delete { path, expected }),
+            "sequential" => write(Write::Create {
+                path,
+                data: None,
+                acl: Acl::open(),
+                mode: CreateMode::PERSISTENT_SEQUENTIAL,
+            }),
+            "prune" => write(Write::DeleteTree { path, limit: 10 }),
+            "close" => Request::CloseSession,
+            _ => panic!("unknown request {name}"),
+        }
+    }
+}

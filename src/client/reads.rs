@@ -72,9 +72,8 @@ pub struct Watched<T> {
 /// A read. Sent when awaited. By default it is answered by the client's current server, in session order: after the
 /// session's own earlier writes, and never from an older state than the session has seen.
 ///
-/// **Await a read before you send a write that deletes or overwrites its data.** After a reconnect, the client retries its
-/// unanswered reads, and a retried read can see writes that this client sent after it. For example, a `get` that is pipelined with a
-/// `delete` of the same node can fail with `NoNode`. This applies to embedded clients and to linearizable reads too.
+/// It never sees a later write of its client, even if it is retried after a reconnect. A write that could change its answer is sent
+/// only once that has arrived, and later calls wait behind that write.
 ///
 /// If the server is in this process and nothing is in flight, the read is answered on the caller's thread, in the first poll.
 #[must_use = "a read does nothing unless it is awaited"]

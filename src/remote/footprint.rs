@@ -1,9 +1,9 @@
 //! Decides which replies of a backlog a server may discard when it stops serving.
 //!
 //! The backlog can take longer to send than the client's lease lasts, and the client retries its unanswered requests anyway. A
-//! retried write returns its stored response, but a retried read is executed again. It would then see the writes that the client
-//! sent after it: a `get` with a `delete` behind it would find no node. So the reply to such a read must be sent, and so must the
-//! replies before it, because responses arrive in order.
+//! retried read is executed again, and would see the writes that the client sent after it. A client holds most such writes back, but
+//! not the commands of machines, and one of 0.1.9 holds none. So the reply to such a read must be sent, and so must the replies before
+//! it, because responses arrive in order.
 
 use std::collections::BTreeSet;
 
@@ -105,28 +105,10 @@ fn subtrees_with(path: &RequestPath) -> impl Iterator<Item = &str> {
 #[cfg(test)]
 pub(super) mod tests {
     use super::*;
-    use crate::types::{ExpectedVersion, Query, Read, Write};
+    use crate::client::parts::tests::request;
 
-    /// Parses a request such as `get /a`.
     pub(in crate::remote) fn footprint(text: &str) -> Footprint {
-        let (name, path) = text.split_once(' ').unwrap_or((text, ""));
-        let (path, expected) = (RequestPath::from(path), ExpectedVersion::Any);
-        let read = |read| Request::Read { read, level: ReadLevel::Session, watch: false };
-        let write = |write| Request::Write { write: Write::Multi(vec![write]), number: None };
-        Footprint::of(&match name {
-            "get" => read(Read::Get { path }),
-            "list" => read(Read::Multi(vec![Read::Children { path }])),
-            "count" => read(Read::CountDescendants { path }),
-            "ephemerals" => read(Read::Ephemerals { prefix: path }),
-            "local" => Request::Read { read: Read::Get { path }, level: ReadLevel::Local, watch: false },
-            "query" => Request::Query(Query::Machine { path, query: "".into() }, ReadLevel::Session),
-            "set" => write(Write::SetData { path, data: None, expected }),
-            "check" => write(Write::Check { path, expected }),
-            "delete" => write(Write::Delete { path, expected }),
-            "prune" => write(Write::DeleteTree { path, limit: 10 }),
-            "close" => Request::CloseSession,
-            _ => panic!("unknown request {name}"),
-        })
+        Footprint::of(&request(text))
     }
 
     /// Returns the positions of the requests whose replies must be sent.

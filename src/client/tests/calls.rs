@@ -436,3 +436,24 @@ fn change_of_the_members_is_begun_again_only_if_no_other_came_in_between() {
         }
     }
 }
+
+#[test]
+fn write_is_sent_after_the_answer_to_a_read_that_it_changes() {
+    let mut world = World::new();
+    let mut link = world.attach();
+    let read = world.issue(world.client.exists("/a"));
+    for path in ["/b", "/a", "/c"] {
+        world.issue(world.client.set(path, "x"));
+    }
+    assert_eq!(link.requests().len(), 2);
+    link.close(CloseReason::NotServing);
+    world.advance(TIMEOUT / 9);
+    let mut link = world.attach();
+    let requests = link.requests();
+    assert_eq!(requests.len(), 2);
+    link.refuse(requests[0].0, ErrorCode::NoNode);
+    world.run();
+    assert_eq!(read.take(), Some(Ok(None)));
+    let sent = Vec::from_iter(link.requests().iter().map(|(_, request)| set_of(request)));
+    assert_eq!(sent, [("/a".into(), number(2, 1)), ("/c".into(), number(3, 1))]);
+}

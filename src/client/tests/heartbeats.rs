@@ -154,7 +154,7 @@ fn heartbeats_overtake_requests_but_acknowledgements_never_overtake_writes() {
     let (mut world, mut link) = with_forty_writes();
     // Issue more requests than the connection can queue.
     for _ in 0..1_000 {
-        let _read = world.issue(world.client.get("/a"));
+        let _read = world.issue(world.client.get("/b"));
     }
     world.advance(TIMEOUT / 3);
     let _write = world.issue(world.client.set("/a", "x"));

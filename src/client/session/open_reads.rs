@@ -1,0 +1,144 @@
+//! The reads that a connection has sent, and that have no answer yet.
+//!
+//! After a reconnect, a retried write returns its stored response, but a retried read is executed again. It would then see the writes
+//! that were sent behind it: a `get` with a `delete` behind it would find no node. So such a write waits for the read's answer.
+//!
+//! Queries of machines are left out. A machine is one node, so its commands and queries could no longer be pipelined at all.
+
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+use std::ops::Bound;
+
+use super::super::parts::Part;
+use crate::peer::Request;
+use crate::types::{Query, RequestPath};
+
+#[derive(Debug, Default)]
+pub(super) struct OpenReads {
+    /// How many reads there are of each node.
+    nodes: BTreeMap<RequestPath, usize>,
+    /// The subtree that each request reads, by its tag. There are few, except in a multi or a burst of watches.
+    subtrees: BTreeMap<u64, Vec<RequestPath>>,
+}
+
+impl OpenReads {
+    pub(super) fn sent(&mut self, tag: u64, request: &Request) {
+        each_read(request, |part| match part {
+            Part::Node(path) | Part::Child(path) => *self.nodes.entry(path).or_default() += 1,
+            Part::Subtree(path) => self.subtrees.entry(tag).or_default().push(path),
+        });
+    }
+
+    /// The request of a persistent watch is not kept, and reads only a subtree.
+    pub(super) fn answered(&mut self, tag: u64, request: Option<&Request>) {
+        self.subtrees.remove(&tag);
+        let Some(request) = request else { return };
+        each_read(request, |part| {
+            if let Part::Node(path) | Part::Child(path) = part
+                && let Entry::Occupied(mut count) = self.nodes.entry(path)
+            {
+                *count.get_mut() -= 1;
+                if *count.get() == 0 {
+                    count.remove();
+                }
+            }
+        });
+    }
+
+    /// Returns whether `request` could change the answer to one of the reads.
+    pub(super) fn is_changed_by(&self, request: &Request) -> bool {
+        let mut is_changed = false;
+        if !(self.nodes.is_empty() && self.subtrees.is_empty()) {
+            Part::each_changed(request, &mut |part| is_changed = is_changed || self.overlaps(&part));
+        }
+        is_changed
+    }
+
+    fn overlaps(&self, changed: &Part) -> bool {
+        let (Part::Node(path) | Part::Child(path) | Part::Subtree(path)) = changed;
+        let mut tops = self.subtrees.values().flatten();
+        let has_node = |path: &str| self.nodes.contains_key(path);
+        match changed {
+            Part::Node(_) => has_node(path.as_str()) || tops.any(|top| contains(top, path)),
+            Part::Child(_) => {
+                // The name of a sequential node ends in a number that is not known yet.
+                let numbers = (format!("{path}0"), format!("{path}:"));
+                let numbered = (Bound::Included(&*numbers.0), Bound::Excluded(&*numbers.1));
+                has_node(path.as_str())
+                    || path.parent_str().is_some_and(has_node)
+                    || self.nodes.range::<str, _>(numbered).next().is_some()
+                    || tops.any(|top| contains(top, path))
+            }
+            Part::Subtree(_) => {
+                self.nodes.keys().any(|node| contains(path, node))
+                    || tops.any(|top| contains(top, path) || contains(path, top))
+            }
+        }
+    }
+}
+
+fn each_read(request: &Request, mut visit: impl FnMut(Part)) {
+    if !matches!(request, Request::Query(Query::Machine { .. }, _)) {
+        Part::each_read(request, &mut visit);
+    }
+}
+
+/// Returns whether `path` is in the subtree at `top`.
+fn contains(top: &RequestPath, path: &RequestPath) -> bool {
+    let below = path.as_str().strip_prefix(top.as_str().trim_end_matches('/'));
+    below.is_some_and(|below| below.is_empty() || below.starts_with('/'))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::super::parts::tests::request;
+    use super::*;
+
+    fn waits(requests: &str) -> bool {
+        let (read, write) = requests.split_once(", ").unwrap();
+        let (read, write, mut open) = (request(read), request(write), OpenReads::default());
+        open.sent(1, &read);
+        open.sent(2, &read);
+        open.answered(1, Some(&read));
+        let waits = open.is_changed_by(&write);
+        open.answered(2, Some(&read));
+        assert!(open.nodes.is_empty() && open.subtrees.is_empty(), "{requests}");
+        waits
+    }
+
+    #[test]
+    fn write_waits_for_a_read_that_it_could_change() {
+        for requests in [
+            "get /a, set /a",
+            "local /a, delete /a",
+            "list /a, delete /a/b",
+            "list /, prune /a",
+            "get /a/b/c, prune /a",
+            "get /a/n-0000000007, sequential /a/n-",
+            "count /a, set /a",
+            "count /, delete /a/b",
+            "count /a/b, prune /a",
+            "ephemerals /a, delete /ab/c",
+            "get /a, close",
+        ] {
+            assert!(waits(requests), "{requests}");
+        }
+    }
+
+    #[test]
+    fn other_requests_do_not_wait() {
+        for requests in [
+            "get /a, get /a",
+            "set /a, set /a",
+            "get /a, check /a",
+            "get /a/b, set /a",
+            "list /a, set /a/b",
+            "list /a, delete /a/b/c",
+            "get /ab, prune /a",
+            "count /a, delete /ab/c",
+            "query /machine, set /machine",
+        ] {
+            assert!(!waits(requests), "{requests}");
+        }
+    }
+}
