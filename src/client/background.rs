@@ -10,11 +10,19 @@ use futures::{FutureExt as _, StreamExt as _};
 
 use super::Client;
 use super::observer::TaskKind;
+use super::unawaited::{self, ToDriver, free_driver};
 
 /// A task of the client's driver. It is dropped with this value, or when the session ends.
 #[derive(Debug)]
 pub(crate) struct Background {
-    _alive: oneshot::Sender<Infallible>,
+    alive: Option<oneshot::Sender<Infallible>>,
+}
+
+impl Drop for Background {
+    fn drop(&mut self) {
+        self.alive = None;
+        free_driver();
+    }
 }
 
 /// The tasks of a driver.
@@ -23,8 +31,8 @@ pub(super) struct Tasks {
     running: FuturesUnordered<BoxFuture<'static, ()>>,
 }
 
-pub(super) fn channel() -> (mpsc::UnboundedSender<BoxFuture<'static, ()>>, Tasks) {
-    let (sender, new) = mpsc::unbounded();
+pub(super) fn channel() -> (ToDriver<BoxFuture<'static, ()>>, Tasks) {
+    let (sender, new) = unawaited::channel();
     (sender, Tasks { new, running: FuturesUnordered::new() })
 }
 
@@ -33,9 +41,8 @@ impl Client {
     pub(crate) fn in_background(&self, task: impl Future<Output = ()> + Send + 'static) -> Background {
         let (alive, dropped) = oneshot::channel();
         let task = self.observed(TaskKind::Recipe, Box::pin(task));
-        // This fails only if the session has ended.
-        drop(self.handle.background.unbounded_send(select(dropped, task).map(drop).boxed()));
-        Background { _alive: alive }
+        self.handle.background.send(select(dropped, task).map(drop).boxed());
+        Background { alive: Some(alive) }
     }
 }
 

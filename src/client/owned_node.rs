@@ -1,8 +1,8 @@
-use futures::channel::mpsc::UnboundedSender;
 use futures::channel::oneshot;
 
 use super::queued_call::OutcomeSender;
 use super::releases::Releases;
+use super::unawaited::ToDriver;
 use super::watch::Dropped;
 use super::{ClientError, Created};
 
@@ -20,12 +20,12 @@ use crate::types::{Condition, Conditions, ExpectedVersion, Write};
 pub(crate) struct OwnedNode {
     created: Created,
     /// `None` once the deletion was requested.
-    dropped: Option<UnboundedSender<Dropped>>,
+    dropped: Option<ToDriver<Dropped>>,
     releases: Releases,
 }
 
 impl OwnedNode {
-    pub(super) fn new(created: Created, dropped: UnboundedSender<Dropped>, releases: Releases) -> Self {
+    pub(super) fn new(created: Created, dropped: ToDriver<Dropped>, releases: Releases) -> Self {
         Self { created, dropped: Some(dropped), releases }
     }
 
@@ -63,9 +63,7 @@ impl OwnedNode {
         if let Some(dropped) = self.dropped.take() {
             let (delete, conditions) = self.deletion();
             let delete = Request::write_if(delete, conditions, None);
-            // Fails only if the driver was dropped. Then the session expires by itself.
-            let _sent =
-                dropped.unbounded_send(Dropped::Node { delete, done, pending: self.releases.begin() });
+            dropped.send(Dropped::Node { delete, done, pending: self.releases.begin() });
         }
     }
 }

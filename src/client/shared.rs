@@ -11,6 +11,7 @@ use super::mailbox::Mailbox;
 use super::queued_call::{CallOutcome, QueuedCall};
 use super::releases::Releases;
 use super::state::{STATES_CAPACITY, SessionState, SessionStates};
+use super::unawaited::free_driver;
 use super::window::CallWindow;
 
 use crate::load::limits::{DIRECT_READ_WORK, TIME_SLICE};
@@ -164,6 +165,8 @@ impl Shared {
         drop(inner);
         drop(call);
         driver.into_iter().for_each(Waker::wake);
+        // The call may have been issued in this same poll.
+        free_driver();
     }
 
     /// Returns a new id, unique within this client.
@@ -179,6 +182,7 @@ impl Shared {
         let driver = inner.driver.take();
         drop(inner);
         driver.into_iter().for_each(Waker::wake);
+        free_driver();
     }
 
     /// Waits until the client is connected to a server and has a session.

@@ -3,13 +3,13 @@ use std::future::Future;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 
-use futures::channel::mpsc::UnboundedSender;
 use futures::channel::oneshot;
 use futures::{FutureExt as _, Stream};
 
 use super::mailbox::Mailbox;
 use super::queued_call::OutcomeSender;
 use super::releases::PendingRelease;
+use super::unawaited::ToDriver;
 use super::{ClientError, WatchItem};
 
 use crate::peer::Request;
@@ -26,7 +26,7 @@ pub struct OneShotWatch {
     event: oneshot::Receiver<Result<WatchEvent, ClientError>>,
     kind: OneShotKind,
     path: RequestPath,
-    dropped: UnboundedSender<Dropped>,
+    dropped: ToDriver<Dropped>,
 }
 
 impl Future for OneShotWatch {
@@ -43,8 +43,7 @@ impl Drop for OneShotWatch {
         // Close the channel first, so that the driver sees that nobody waits any more.
         self.event.close();
         if still_waits {
-            // Fails only if the driver was dropped.
-            let _sent = self.dropped.unbounded_send(Dropped::OneShot(self.kind, self.path.clone()));
+            self.dropped.send(Dropped::OneShot(self.kind, self.path.clone()));
         }
     }
 }
@@ -60,7 +59,7 @@ impl Drop for OneShotWatch {
 pub struct WatchStream {
     pub(super) id: u64,
     pub(super) mailbox: Mailbox<WatchItem>,
-    pub(super) dropped: UnboundedSender<Dropped>,
+    pub(super) dropped: ToDriver<Dropped>,
 }
 
 impl WatchStream {
@@ -80,8 +79,7 @@ impl Stream for WatchStream {
 
 impl Drop for WatchStream {
     fn drop(&mut self) {
-        // Fails only if the driver was dropped.
-        let _sent = self.dropped.unbounded_send(Dropped::Stream(self.id));
+        self.dropped.send(Dropped::Stream(self.id));
     }
 }
 
@@ -121,7 +119,7 @@ pub(super) struct OneShots {
     data: OneShotTable,
     exist: OneShotTable,
     child: OneShotTable,
-    dropped: UnboundedSender<Dropped>,
+    dropped: ToDriver<Dropped>,
 }
 
 type OneShotTable = BTreeMap<RequestPath, Vec<OneShotEntry>>;
@@ -137,7 +135,7 @@ struct OneShotEntry {
 
 impl OneShots {
     /// Creates the table. Its watches report to `dropped` when they are dropped.
-    pub(super) fn new(dropped: UnboundedSender<Dropped>) -> Self {
+    pub(super) fn new(dropped: ToDriver<Dropped>) -> Self {
         Self { data: OneShotTable::new(), exist: OneShotTable::new(), child: OneShotTable::new(), dropped }
     }
 

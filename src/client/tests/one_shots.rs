@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
-use futures::channel::mpsc::{self, UnboundedReceiver};
+use futures::channel::mpsc::UnboundedReceiver;
 use futures::channel::oneshot;
 use futures::{FutureExt as _, StreamExt as _};
 use proptest::prelude::*;
@@ -83,7 +83,7 @@ struct HeldWatch {
 
 impl Model {
     fn new() -> Self {
-        let (sender, dropped) = mpsc::unbounded();
+        let (sender, dropped) = super::super::unawaited::channel();
         let mut model = Self {
             session: ClientSession::new(Duration::from_secs(10), sender),
             dropped,

@@ -5,7 +5,6 @@ use std::collections::VecDeque;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
-use futures::channel::mpsc;
 use proptest::prelude::*;
 
 use super::super::WatchItem;
@@ -70,7 +69,7 @@ struct Reader {
 impl Model {
     fn new() -> Self {
         let mut model = Self {
-            session: ClientSession::new(Duration::from_secs(10), mpsc::unbounded().0),
+            session: ClientSession::new(Duration::from_secs(10), super::super::unawaited::channel().0),
             history: Vec::new(),
             position: 0,
             watched: false,
