@@ -277,3 +277,19 @@ fn unchanged_instance_is_not_decoded_again() {
         assert_eq!(mail.changed().await.unwrap()[1].address.as_ptr(), allocation);
     });
 }
+
+#[test]
+fn views_of_one_session_start_at_different_instances() {
+    check(0..1, async |world: World| {
+        let client = world.client();
+        for id in ["a", "b", "c"] {
+            add_instance(&client, id).await;
+        }
+        let (registry, mut ids) =
+            (Registry::new(&client, "/services").unwrap(), std::collections::BTreeSet::new());
+        for _ in 0..30 {
+            ids.insert(chosen(&mut registry.instances("mail").unwrap()).await);
+        }
+        assert_eq!(ids.len(), 3);
+    });
+}
