@@ -493,3 +493,17 @@ fn rcp_38_leader_that_vanishes_while_it_is_read_is_no_error() {
         assert_nothing_left(&world, &onlooker).await;
     });
 }
+
+#[test]
+fn candidate_outlasts_an_outage_that_is_longer_than_the_timeout_of_its_client() {
+    check(0..2, async |world: World| {
+        let client = world.client().with_timeout(Duration::from_millis(200));
+        client.connected().await.unwrap();
+        world.servers().iter().for_each(|server| server.crash());
+        let leadership = Leadership::new(&client, "/job").unwrap();
+        let leading = world.spawn(async move { leadership.lead(async |_| 7).await });
+        world.sleep(Duration::from_secs(3)).await;
+        world.servers().iter().for_each(|server| server.restart());
+        assert_eq!(leading.await.unwrap(), Ok(7));
+    });
+}
