@@ -7,6 +7,7 @@ use std::task::{Context, Poll, Waker};
 use parking_lot::{Mutex, MutexGuard};
 
 use super::ClientError;
+use super::ensemble_time::Sample;
 use super::mailbox::Mailbox;
 use super::queued_call::{CallOutcome, QueuedCall};
 use super::releases::Releases;
@@ -27,6 +28,7 @@ pub(super) struct Shared {
     inner: Mutex<SharedState>,
     /// The error of all calls, once the session has ended. It is set under the lock, but each read of a cached value checks it without.
     ended: OnceLock<ClientError>,
+    time_sample: Mutex<Option<Sample>>,
 }
 
 #[derive(Debug)]
@@ -108,7 +110,7 @@ impl Shared {
             direct_budget: Budget::new(0),
             direct_since: None,
         });
-        Self { inner, ended: OnceLock::new() }
+        Self { inner, ended: OnceLock::new(), time_sample: Mutex::default() }
     }
 
     /// Issues a call; calls are executed in the order of issue. Returns the call's id, for [`withdraw`](Self::withdraw).
@@ -205,6 +207,14 @@ impl Shared {
 
     pub(super) fn last_seen(&self) -> Zxid {
         self.inner.lock().last_seen
+    }
+
+    pub(super) fn time_sample(&self) -> Option<Sample> {
+        *self.time_sample.lock()
+    }
+
+    pub(super) fn set_time_sample(&self, sample: Sample) {
+        *self.time_sample.lock() = Some(sample);
     }
 
     pub(super) fn valid_until(&self) -> Option<Time> {
