@@ -8,9 +8,9 @@ use futures::future::{BoxFuture, select};
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt as _, StreamExt as _};
 
-use super::Client;
 use super::observer::TaskKind;
 use super::unawaited::{self, ToDriver, free_driver};
+use super::{Client, ClientError};
 
 /// A task of the client's driver. It is dropped with this value, or when the session ends.
 #[derive(Debug)]
@@ -44,9 +44,19 @@ impl Client {
         self.handle.background.send(select(dropped, task).map(drop).boxed());
         Background { alive: Some(alive) }
     }
+
+    /// Returns why the driver has dropped a task that was still wanted.
+    pub(crate) fn final_error(&self) -> ClientError {
+        self.shared().ended().cloned().unwrap_or(ClientError::Stopped)
+    }
 }
 
 impl Tasks {
+    /// Drops all tasks, and those that come later.
+    pub(super) fn end(&mut self) {
+        *self = channel().1;
+    }
+
     /// Polls the tasks that were woken.
     pub(super) fn poll(&mut self, context: &mut Context<'_>) {
         while let Poll::Ready(Some(task)) = self.new.poll_next_unpin(context) {

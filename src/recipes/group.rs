@@ -1,17 +1,23 @@
+use std::fmt;
 use std::future::poll_fn;
+use std::sync::Arc;
 use std::task::Poll;
 
 use bytes::Bytes;
-use futures::StreamExt as _;
+use futures::FutureExt as _;
+use futures::future::BoxFuture;
+use parking_lot::Mutex;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::client::{Client, NodeData};
+use crate::client::{Client, ClientError, NodeData, SessionState};
 use crate::types::{PathError, SessionId, ZnodePath, Zxid};
 
+use super::mirror_copy::MirrorCopy;
+use super::mirror_updater::{Scope, Updater};
 use super::place::{MEMBER, Place};
 use super::resumable::Resumable;
-use super::{Guard, Mirror, MirrorChanges, RecipeError};
+use super::{Guard, RecipeError};
 
 /// A group that clients can join, and whose members they can list. Each member has data, which serde writes as JSON.
 ///
@@ -124,11 +130,23 @@ pub struct Members {
     client: Client,
     path: ZnodePath,
     /// Caches the members' nodes. `None` before the first use, and after an error.
-    mirror: Option<(Mirror, MirrorChanges)>,
-    opening: Resumable<Result<(Mirror, MirrorChanges), RecipeError>>,
+    mirror: Option<PolledCopy>,
+    opening: Resumable<Result<PolledCopy, ClientError>>,
     /// Whether the mirror has changed since `members` was read from it.
     is_stale: bool,
     members: Vec<GroupMember>,
+}
+
+/// A copy that is updated by the calls that read it. So a call can see all events that have arrived before it.
+struct PolledCopy {
+    copy: Arc<Mutex<MirrorCopy>>,
+    updating: BoxFuture<'static, ClientError>,
+}
+
+impl fmt::Debug for PolledCopy {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("PolledCopy").finish_non_exhaustive()
+    }
 }
 
 impl Members {
@@ -157,37 +175,40 @@ impl Members {
 
     /// Applies all changes that arrived before the call. Returns whether the members differ from before.
     pub(super) async fn update(&mut self, wait: Wait) -> Result<bool, RecipeError> {
-        let (mirror, changes) = match &mut self.mirror {
+        let PolledCopy { copy, updating } = match &mut self.mirror {
             Some(mirror) => mirror,
             None => {
                 self.is_stale = true;
-                let (client, path) = (self.client.clone(), self.path.clone());
-                let open = || async move { Mirror::of_children(&client, &path).await };
+                let scope = Scope::new(&self.client, self.path.clone(), 1);
+                let open = || async move {
+                    let updater = Updater::start(scope).await?;
+                    Ok(PolledCopy { copy: updater.copy(), updating: updater.run().boxed() })
+                };
                 self.mirror.insert(self.opening.run(open).await?)
             }
         };
-        let is_stale = &mut self.is_stale;
-        let pass = mirror.next_pass();
+        let (client, is_stale) = (&self.client, &mut self.is_stale);
+        let pass = copy.lock().started.next();
         let received = poll_fn(|context| {
-            loop {
-                match changes.poll_next_unpin(context) {
-                    Poll::Ready(Some(Ok(_))) => *is_stale = true,
-                    Poll::Ready(ended) => return Poll::Ready(ended.map_or(Ok(()), |last| last.map(drop))),
-                    Poll::Pending if (*is_stale || wait == Wait::No) && mirror.has_caught_up(pass) => {
-                        return Poll::Ready(Ok(()));
-                    }
-                    Poll::Pending => return Poll::Pending,
-                }
+            if let Poll::Ready(error) = updating.poll_unpin(context) {
+                return Poll::Ready(Err(error));
             }
+            // While the client is disconnected, no events can arrive.
+            let (is_connected, mut copy) = (client.state() == SessionState::Connected, copy.lock());
+            while copy.next_change().is_some() {
+                *is_stale = true;
+            }
+            let is_done = (*is_stale || wait == Wait::No) && (copy.has_caught_up(pass) || !is_connected);
+            if is_done { Poll::Ready(Ok(())) } else { Poll::Pending }
         });
         if let Err(error) = received.await {
             self.mirror = None;
-            return Err(error);
+            return Err(error.into());
         }
         if !std::mem::take(is_stale) {
             return Ok(false);
         }
-        let nodes = mirror.nodes();
+        let nodes = Arc::clone(&copy.lock().nodes);
         let children = nodes.iter().filter(|(path, _)| **path != self.path);
         let mut members: Vec<_> = children.map(|(path, node)| GroupMember::new(path, node)).collect();
         members.sort_by(|one, other| one.order().cmp(&other.order()));

@@ -5,25 +5,26 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
-use futures::stream::{self, Stream};
+use futures::stream::Stream;
 use parking_lot::Mutex;
 
-use crate::client::{Client, FrozenWarning, NodeData, SessionState, UpdateGuard};
+use crate::client::{Background, Client, FrozenWarning, NodeData, SessionState};
 use crate::node::SpinGuard;
 use crate::types::ZnodePath;
 
 use super::RecipeError;
-use super::mirror_copy::{MirrorChange, MirrorCopy, Pass};
+use super::mirror_copy::{MirrorChange, MirrorCopy};
 use super::mirror_updater::{Scope, Updater};
 
 /// A local cache of one node, of a node and its children, or of a whole subtree. Reading from the cache sends no
 /// request to the servers.
 ///
-/// [`MirrorChanges`] keeps the copy up to date, but only while you poll that stream. The root of the copy need not exist, and can
+/// The copy keeps itself up to date. [`MirrorChanges`] reports its changes, and may be dropped. The root of the copy need not exist, and can
 /// be deleted and created again. The client must be allowed to read the root; other nodes that it may not read are left
-/// out. The copy follows changes of these permissions. If the root becomes unreadable, the stream ends with an error.
+/// out. The copy follows changes of these permissions.
 ///
-/// The copy freezes when its session ends, and the next read logs a warning. So create a mirror in each session.
+/// The copy freezes when its session ends, or when the root becomes unreadable. It is then not [synced](Self::is_synced), the stream
+/// ends with an error, and the next read logs a warning. So create a mirror in each session.
 ///
 /// ```
 /// # use quorate::client::Client;
@@ -49,6 +50,7 @@ pub struct Mirror {
     client: Client,
     copy: Arc<Mutex<MirrorCopy>>,
     frozen: Arc<FrozenWarning>,
+    _updating: Arc<Background>,
 }
 
 impl Mirror {
@@ -61,7 +63,7 @@ impl Mirror {
         client: &Client,
         path: impl AsRef<str>,
     ) -> Result<(Self, MirrorChanges), RecipeError> {
-        Self::open(client, ZnodePath::parse(path)?, 0).await
+        Self::with_levels(client, ZnodePath::parse(path)?, 0).await
     }
 
     /// Copies a node and its children.
@@ -73,7 +75,7 @@ impl Mirror {
         client: &Client,
         path: impl AsRef<str>,
     ) -> Result<(Self, MirrorChanges), RecipeError> {
-        Self::open(client, ZnodePath::parse(path)?, 1).await
+        Self::with_levels(client, ZnodePath::parse(path)?, 1).await
     }
 
     /// Copies a node and everything below it.
@@ -85,7 +87,7 @@ impl Mirror {
         client: &Client,
         path: impl AsRef<str>,
     ) -> Result<(Self, MirrorChanges), RecipeError> {
-        Self::open(client, ZnodePath::parse(path)?, usize::MAX).await
+        Self::with_levels(client, ZnodePath::parse(path)?, usize::MAX).await
     }
 
     /// Returns the copy of a node; `None` if the node does not exist.
@@ -108,65 +110,55 @@ impl Mirror {
 
     /// Returns whether the client is connected and the copy has caught up with the servers since the client last connected. Later
     /// changes reach the copy a moment after they happen.
-    ///
-    /// This does not detect that nobody polls the [`MirrorChanges`]: the copy is then stale although this returns `true`. Give the
-    /// stream a task that loops over it for as long as you use the mirror.
     #[must_use]
     pub fn is_synced(&self) -> bool {
         self.copy.lock().is_synced && self.client.state() == SessionState::Connected
     }
 
-    /// Makes the mirror's warnings name the recipe that contains it.
-    pub(super) fn within(self, recipe: &'static str, path: &ZnodePath) -> Self {
-        Self { frozen: FrozenWarning::new(&self.client, recipe, path), ..self }
-    }
-
-    /// Returns the pass that will handle the events that have arrived by now.
-    pub(super) fn next_pass(&self) -> Pass {
-        self.copy.lock().started.next()
-    }
-
-    /// Returns whether the copy contains the events that were waiting for `pass`, even if more have arrived since. Also returns
-    /// `true` while the client is disconnected, because no events can arrive.
-    pub(super) fn has_caught_up(&self, pass: Pass) -> bool {
-        let copy = self.copy.lock();
-        let is_current = copy.is_idle || (copy.is_synced && copy.completed >= pass);
-        drop(copy);
-        is_current || self.client.state() != SessionState::Connected
-    }
-
-    async fn open(
+    async fn with_levels(
         client: &Client,
         root: ZnodePath,
         levels: usize,
     ) -> Result<(Self, MirrorChanges), RecipeError> {
-        let copy = Arc::new(Mutex::new(MirrorCopy::default()));
-        let frozen = FrozenWarning::new(client, "Mirror", &root);
-        let scope = Scope { client: client.without_timeout(), root, levels };
-        let updater = Updater::start(scope, Arc::clone(&copy)).await?;
-        let changes = stream::try_unfold(updater, async |mut updater| {
-            let change = updater.next().await?;
-            Ok(Some((change, updater)))
-        });
-        let changes = MirrorChanges {
-            changes: Box::pin(changes),
-            spin_guard: SpinGuard::default(),
-            _guard: UpdateGuard(Arc::clone(&frozen)),
-        };
-        Ok((Self { client: client.clone(), copy, frozen }, changes))
+        Self::open(client, FrozenWarning::new(client, "Mirror", &root), Scope::new(client, root, levels))
+            .await
+    }
+
+    /// Opens a mirror whose warning may name the recipe that contains it.
+    pub(super) async fn open(
+        client: &Client,
+        frozen: Arc<FrozenWarning>,
+        scope: Scope,
+    ) -> Result<(Self, MirrorChanges), RecipeError> {
+        let (updater, warning) = (Updater::start(scope).await?, Arc::clone(&frozen));
+        let copy = updater.copy();
+        let updating = client.in_background(async move { warning.fail(updater.run().await) });
+        let mirror = Self { client: client.clone(), copy, frozen, _updating: Arc::new(updating) };
+        Ok((mirror.clone(), MirrorChanges { mirror, spin_guard: SpinGuard::default() }))
+    }
+
+    /// Warns once if the copy is no longer updated.
+    pub(super) fn check(&self) {
+        self.frozen.check();
     }
 }
 
 /// A `Stream` of the changes of a [`Mirror`] since it was opened. Each change is applied to the mirror before the stream
-/// reports it.
+/// reports it. While nobody polls the stream, it combines the changes of each node, so it never needs more memory than two copies.
 ///
-/// The stream ends with an error, usually because the session has ended. The mirror then keeps its last state. Dropping
-/// the stream removes its watch, and reading the mirror more than a second after that logs a warning.
-#[must_use = "the mirror is only updated while its changes are polled"]
+/// The stream ends with an error, usually because the session has ended. The mirror then keeps its last state. The watch is removed
+/// once both the stream and the mirror are dropped.
 pub struct MirrorChanges {
-    changes: Pin<Box<dyn Stream<Item = Result<MirrorChange, RecipeError>> + Send>>,
+    mirror: Mirror,
     spin_guard: SpinGuard,
-    _guard: UpdateGuard,
+}
+
+impl Drop for MirrorChanges {
+    fn drop(&mut self) {
+        // Its waker must be dropped outside the lock, because that may own a task.
+        let unreported = self.mirror.copy.lock().unreported.take();
+        drop(unreported);
+    }
 }
 
 impl MirrorChanges {
@@ -179,8 +171,8 @@ impl MirrorChanges {
 impl Stream for MirrorChanges {
     type Item = Result<MirrorChange, RecipeError>;
 
-    fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        let change = ready!(self.changes.as_mut().poll_next(context));
+    fn poll_next(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+        let change = ready!(self.mirror.copy.lock().poll_change(context)).map(|change| Ok(change?));
         self.spin_guard.poll_item(context, change)
     }
 }

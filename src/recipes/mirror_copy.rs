@@ -1,10 +1,14 @@
-use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
+use std::task::{Context, Poll, Waker};
 
-use crate::client::NodeData;
+use parking_lot::MutexGuard;
+
+use crate::client::{ClientError, NodeData};
 use crate::types::ZnodePath;
 
-/// A change of a [`Mirror`](super::Mirror). Several changes of one node that follow each other quickly may be combined.
+/// A change of a [`Mirror`](super::Mirror). Changes of one node that were not reported yet are combined.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum MirrorChange {
     /// The node was created.
@@ -31,6 +35,21 @@ pub(super) struct MirrorCopy {
     pub(super) started: Pass,
     /// The last pass that found every node which its events named.
     pub(super) completed: Pass,
+    /// `None` without a stream of changes.
+    pub(super) unreported: Option<Unreported>,
+}
+
+/// What a stream has yet to report. However long nobody polls it, this has one entry at most for each node that it has reported, and
+/// for each node of the copy.
+#[derive(Debug, Default)]
+pub(super) struct Unreported {
+    /// The changes of the last comparison.
+    batch: VecDeque<MirrorChange>,
+    /// The nodes that have changed since, as they were then.
+    before: FoundNodes,
+    pub(super) has_synced: bool,
+    pub(super) end: Option<ClientError>,
+    reader: Option<Waker>,
 }
 
 /// The number of a pass, in which the updater handles all events that arrived before the pass started.
@@ -44,31 +63,82 @@ impl Pass {
 }
 
 impl MirrorCopy {
-    /// Updates the copy with the nodes in `found`. Returns the changes. Deletions come first, with children before
-    /// their parents. The other changes follow, with parents before their children.
-    ///
-    /// Compares zxids rather than versions: versions wrap around, and restart at 0 when a node is deleted and created again.
-    pub(super) fn update(&mut self, found: FoundNodes) -> Vec<MirrorChange> {
-        let mut changes = Vec::new();
+    /// Updates the copy with the nodes in `found`.
+    pub(super) fn update(&mut self, found: FoundNodes) {
         let nodes = Arc::make_mut(&mut self.nodes);
-        for (path, new) in found.iter().rev() {
-            let created = new.as_ref().map(|new| new.stat.czxid);
-            if nodes.get(path).is_some_and(|old| Some(old.stat.czxid) != created)
-                && let Some(old) = nodes.remove(path)
-            {
-                changes.push(MirrorChange::Deleted(path.clone(), old));
-            }
-        }
         for (path, new) in found {
-            let Some(new) = new else { continue };
-            match nodes.insert(path.clone(), new.clone()) {
-                None => changes.push(MirrorChange::Created(path, new)),
-                Some(old) if old.stat.mzxid != new.stat.mzxid => {
-                    changes.push(MirrorChange::Changed(path, new));
-                }
-                Some(_) => {}
+            let exists = new.is_some();
+            let old = match new {
+                Some(new) => nodes.insert(path.clone(), new),
+                None => nodes.remove(&path),
+            };
+            match self.unreported.as_mut().map(|unreported| unreported.before.entry(path)) {
+                Some(Entry::Vacant(before)) if exists || old.is_some() => drop(before.insert(old)),
+                Some(Entry::Occupied(before)) if !exists && before.get().is_none() => drop(before.remove()),
+                _ => {}
             }
         }
-        changes
     }
+
+    /// Returns whether the copy contains the events that were waiting for `pass`, even if more have arrived since.
+    pub(super) fn has_caught_up(&self, pass: Pass) -> bool {
+        self.is_idle || (self.is_synced && self.completed >= pass)
+    }
+
+    /// Unlocks the copy, and wakes its stream.
+    pub(super) fn publish(mut copy: MutexGuard<'_, Self>) {
+        let reader = copy.unreported.as_mut().and_then(|unreported| unreported.reader.take());
+        drop(copy);
+        reader.into_iter().for_each(Waker::wake);
+    }
+
+    /// Returns the next change. After the error that has ended the updates, returns `None`.
+    pub(super) fn poll_change(
+        &mut self,
+        context: &mut Context<'_>,
+    ) -> Poll<Option<Result<MirrorChange, ClientError>>> {
+        if let Some(change) = self.next_change() {
+            return Poll::Ready(Some(Ok(change)));
+        }
+        match &mut self.unreported {
+            Some(Unreported { end: None, reader, .. }) => {
+                *reader = Some(context.waker().clone());
+                Poll::Pending
+            }
+            ended => Poll::Ready(ended.take().and_then(|unreported| unreported.end).map(Err)),
+        }
+    }
+
+    pub(super) fn next_change(&mut self) -> Option<MirrorChange> {
+        let unreported = self.unreported.as_mut()?;
+        if unreported.batch.is_empty() {
+            unreported.batch = compare(std::mem::take(&mut unreported.before), &self.nodes);
+            if std::mem::take(&mut unreported.has_synced) {
+                unreported.batch.push_back(MirrorChange::Synced);
+            }
+        }
+        unreported.batch.pop_front()
+    }
+}
+
+/// Returns the changes from `before` to `nodes`. Deletions come first, with children before their parents. The other changes follow, with
+/// parents before their children.
+///
+/// Compares zxids rather than versions: versions wrap around, and restart at 0 when a node is deleted and created again.
+fn compare(before: FoundNodes, nodes: &BTreeMap<ZnodePath, NodeData>) -> VecDeque<MirrorChange> {
+    let mut changes = VecDeque::new();
+    for (path, mut old) in before {
+        let new = nodes.get(&path);
+        if let Some(gone) = old.take_if(|old| new.is_none_or(|new| new.stat.czxid != old.stat.czxid)) {
+            changes.push_front(MirrorChange::Deleted(path.clone(), gone));
+        }
+        match (old, new) {
+            (None, Some(new)) => changes.push_back(MirrorChange::Created(path, new.clone())),
+            (Some(old), Some(new)) if old.stat.mzxid != new.stat.mzxid => {
+                changes.push_back(MirrorChange::Changed(path, new.clone()));
+            }
+            _ => {}
+        }
+    }
+    changes
 }

@@ -1,4 +1,4 @@
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::future::{Future, IntoFuture as _, poll_fn};
 use std::pin::pin;
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use crate::client::{
 };
 use crate::types::{WatchEvent, WatchEventKind, ZnodePath};
 
-use super::mirror_copy::{FoundNodes, MirrorChange, MirrorCopy};
+use super::mirror_copy::{FoundNodes, MirrorCopy, Unreported};
 
 /// Keeps the copy of a [`Mirror`](super::Mirror) up to date.
 pub(super) struct Updater {
@@ -20,36 +20,33 @@ pub(super) struct Updater {
     copy: Arc<Mutex<MirrorCopy>>,
     events: LatestEvents,
     states: SessionStates,
-    /// The changes of the copy that were not reported yet.
-    changes: VecDeque<MirrorChange>,
+    /// Why the updates have failed.
+    failure: Option<ClientError>,
 }
 
 impl Updater {
-    /// Reads all nodes into the copy.
-    pub(super) async fn start(scope: Scope, copy: Arc<Mutex<MirrorCopy>>) -> Result<Self, ClientError> {
+    /// Reads all nodes into a new copy, which then collects its changes.
+    pub(super) async fn start(scope: Scope) -> Result<Self, ClientError> {
         let states = scope.client.states();
         let (events, nodes) = scope.watch_and_read().await?;
-        copy.lock().nodes = Arc::new(nodes);
-        let mut updater = Self { scope, copy, events, states, changes: VecDeque::new() };
+        let copy = Arc::new(Mutex::new(MirrorCopy { nodes: Arc::new(nodes), ..MirrorCopy::default() }));
+        let mut updater = Self { scope, copy, events, states, failure: None };
         while !updater.is_synced() {
             updater.advance().await?;
         }
-        updater.changes.clear();
+        updater.copy.lock().unreported = Some(Unreported::default());
         Ok(updater)
     }
 
-    /// Returns the next change.
-    pub(super) async fn next(&mut self) -> Result<MirrorChange, ClientError> {
-        // Drain the watch at each call. Otherwise its buffer could overflow while many changes wait to be reported.
-        poll_fn(|context| {
-            self.events.receive(context);
-            Poll::Ready(())
-        })
-        .await;
+    pub(super) fn copy(&self) -> Arc<Mutex<MirrorCopy>> {
+        Arc::clone(&self.copy)
+    }
+
+    /// Updates the copy until that fails.
+    pub(super) async fn run(mut self) -> ClientError {
         loop {
-            match self.changes.pop_front() {
-                Some(change) => return Ok(change),
-                None => self.advance().await?,
+            if let Err(error) = self.advance().await {
+                return self.failure.insert(error).clone();
             }
         }
     }
@@ -71,7 +68,6 @@ impl Updater {
             self.handle_events().await?;
             if !self.events.has_gap {
                 self.set_synced(true);
-                self.changes.push_back(MirrorChange::Synced);
             }
         } else if !self.events.latest.is_empty() {
             self.handle_events().await?;
@@ -132,7 +128,9 @@ impl Updater {
         let mut found: FoundNodes = outdated.into_iter().map(|path| (path, None)).collect();
         found.extend(nodes.into_iter().map(|(path, node)| (path, Some(node))));
         if !found.is_empty() {
-            self.changes.extend(self.copy.lock().update(found));
+            let mut copy = self.copy.lock();
+            copy.update(found);
+            MirrorCopy::publish(copy);
         }
     }
 
@@ -141,25 +139,39 @@ impl Updater {
     }
 
     fn set_synced(&self, is_synced: bool) {
-        self.copy.lock().is_synced = is_synced;
+        let mut copy = self.copy.lock();
+        copy.is_synced = is_synced;
+        if let Some(unreported) = &mut copy.unreported {
+            unreported.has_synced = is_synced;
+        }
+        MirrorCopy::publish(copy);
     }
 }
 
 impl Drop for Updater {
+    /// The driver drops its tasks when the session ends.
     fn drop(&mut self) {
+        let error = self.failure.take().unwrap_or_else(|| self.scope.client.final_error());
+        if let Some(unreported) = &mut self.copy.lock().unreported {
+            unreported.end = Some(error);
+        }
         self.set_synced(false);
     }
 }
 
 /// The nodes that a mirror copies.
 pub(super) struct Scope {
-    pub(super) client: Client,
-    pub(super) root: ZnodePath,
+    client: Client,
+    root: ZnodePath,
     /// How many levels below the root belong to the copy.
-    pub(super) levels: usize,
+    levels: usize,
 }
 
 impl Scope {
+    pub(super) fn new(client: &Client, root: ZnodePath, levels: usize) -> Self {
+        Self { client: client.without_timeout(), root, levels }
+    }
+
     fn includes(&self, path: &ZnodePath) -> bool {
         path.elements().skip(self.root.elements().count()).count() <= self.levels
     }

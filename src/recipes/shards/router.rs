@@ -1,9 +1,9 @@
-use std::sync::Arc;
 use std::time::Duration;
 
+use super::super::mirror_updater::Scope;
 use super::super::{Mirror, RecipeError};
 use super::{Shard, Shards};
-use crate::client::Background;
+use crate::client::FrozenWarning;
 use crate::types::ZnodePath;
 
 /// The first and the longest pause between two looks for an owner. A move takes a few writes.
@@ -21,7 +21,6 @@ pub struct Router {
     shards: Shards,
     path: ZnodePath,
     owners: Mirror,
-    _updating: Arc<Background>,
 }
 
 /// Where a request for a key belongs.
@@ -46,16 +45,10 @@ impl Shards {
     pub async fn router(&self) -> Result<Router, RecipeError> {
         self.prepare().await?;
         let path = self.node("owners")?;
-        let (owners, mut changes) = Mirror::of_children(&self.client, &path).await?;
-        let updating = self.client.in_background(async move {
-            while let Some(change) = changes.next().await {
-                if let Err(error) = change {
-                    tracing::warn!(%error, "a shard router is no longer being updated, so its routes may be stale");
-                }
-            }
-        });
-        let owners = owners.within("Router", &self.path);
-        Ok(Router { shards: self.clone(), path, owners, _updating: Arc::new(updating) })
+        let frozen = FrozenWarning::new(&self.client, "Router", &self.path);
+        let (owners, _) =
+            Mirror::open(&self.client, frozen, Scope::new(&self.client, path.clone(), 1)).await?;
+        Ok(Router { shards: self.clone(), path, owners })
     }
 }
 

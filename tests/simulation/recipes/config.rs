@@ -56,3 +56,22 @@ fn undecodable_data_at_the_start_leaves_the_initial_value() {
         assert_nothing_left(&world, &client).await;
     });
 }
+
+#[test]
+fn value_is_current_without_a_poll_and_its_stream_keeps_the_last_value_and_the_last_mistake() {
+    check(0..2, async |world: World| {
+        let client = world.client();
+        let (polled_late, mut changes) = Config::open(&client, "/n", 0).await.unwrap();
+        let (without_stream, _) = Config::open(&client, "/n", 0).await.unwrap();
+        for data in ["1", "one", "2", "3", "three"] {
+            client.put("/n", data).await.unwrap();
+            world.sleep(std::time::Duration::from_secs(1)).await;
+        }
+        assert_eq!((*polled_late.get(), *without_stream.get(), without_stream.is_synced()), (3, 3, true));
+        client.close().await.unwrap();
+        assert_eq!(changes.next().await, Some(Ok(3.into())));
+        assert!(matches!(changes.next().await, Some(Err(RecipeError::Undecodable { .. }))));
+        assert!(matches!(changes.next().await, Some(Err(RecipeError::Client(_)))));
+        assert!(changes.next().await.is_none() && !without_stream.is_synced());
+    });
+}

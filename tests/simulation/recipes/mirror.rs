@@ -305,3 +305,39 @@ fn copy_has_nodes_without_data_and_more_data_than_fits_into_one_answer() {
         }
     });
 }
+
+#[test]
+fn mirror_is_current_without_a_poll_and_its_stream_combines_the_changes() {
+    check(FEW_SEEDS, async |world: World| {
+        let client = world.client();
+        for path in ["/m/changed", "/m/deleted"] {
+            client.create(path, "").with_parents().await.unwrap();
+        }
+        let (polled_late, mut changes) = Mirror::of_children(&client, "/m").await.unwrap();
+        let (without_stream, _) = Mirror::of_children(&client, "/m").await.unwrap();
+        client.delete("/m/deleted").await.unwrap();
+        for round in 0..50 {
+            client.set("/m/changed", round.to_string()).await.unwrap();
+            client.create(format!("/m/brief-{round}"), "").await.unwrap();
+            world.sleep(Duration::from_millis(50)).await;
+            client.delete(format!("/m/brief-{round}")).await.unwrap();
+        }
+        world.sleep(Duration::from_secs(1)).await;
+        for mirror in [&polled_late, &without_stream] {
+            assert!(mirror.is_synced());
+            assert_eq!(Vec::from_iter(mirror.nodes().keys().map(ZnodePath::as_str)), ["/m", "/m/changed"]);
+        }
+        assert!(
+            !format!("{polled_late:?}").contains("brief"),
+            "the stream remembers a node that it will never report"
+        );
+        assert!(
+            matches!(next(&mut changes).await, MirrorChange::Deleted(path, _) if path.name() == "deleted")
+        );
+        assert!(matches!(next(&mut changes).await, MirrorChange::Changed(_, node) if node.bytes() == "49"));
+        assert!(changes.next().now_or_never().is_none());
+        client.close().await.unwrap();
+        assert_eq!(changes.next().await, Some(Err(ClientError::Closed.into())));
+        assert!(changes.next().await.is_none() && !without_stream.is_synced());
+    });
+}

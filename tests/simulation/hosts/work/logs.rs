@@ -234,22 +234,6 @@ fn each_term_is_logged_with_the_reason_for_its_end() {
 }
 
 #[test]
-fn copy_without_its_changes_warns_once_unless_it_is_a_snapshot() {
-    quorate_sim::check(0..1, async |world: World| {
-        let log = Log::start(Level::WARN);
-        let client = world.client();
-        let (config, _) = Config::open(&client, "/a", 0).await.unwrap();
-        let (mirror, _) = Mirror::of_tree(&client, "/b").await.unwrap();
-        let followed = Config::follow(&client, "/c", 0).await.unwrap();
-        for warnings in [0, 2, 2] {
-            drop((config.get(), mirror.nodes(), followed.get()));
-            log.assert_count(&["stream of changes was dropped"], warnings);
-            world.sleep(seconds(2)).await;
-        }
-    });
-}
-
-#[test]
 fn flush_without_a_grace_period_warns_once() {
     async fn flush(shard: Shard) -> Result<(), BoxError> {
         shard.moving().await;
