@@ -45,20 +45,20 @@ pub(crate) type HandlerToken = std::convert::Infallible;
 
 #[cfg(feature = "tokio-no-provider")]
 tokio::task_local! {
-    static IN_RUN: ();
+    static ADMITTED: ();
 }
 
-/// Marks `work` as a periodic run, which can still reach its service while that refuses requests.
-pub(crate) fn as_run<F: Future>(work: F) -> impl Future<Output = F::Output> {
+/// Marks `work` as a periodic run or the handling of an item, which can still reach its service while that refuses requests.
+pub(crate) fn as_admitted<F: Future>(work: F) -> impl Future<Output = F::Output> {
     #[cfg(feature = "tokio-no-provider")]
-    let work = IN_RUN.scope((), work);
+    let work = ADMITTED.scope((), work);
     work
 }
 
-/// Returns whether the caller is inside [`as_run`].
+/// Returns whether the caller is inside [`as_admitted`].
 #[cfg(feature = "tokio-no-provider")]
-pub(crate) fn is_in_run() -> bool {
-    IN_RUN.try_with(|()| ()).is_ok()
+pub(crate) fn is_admitted() -> bool {
+    ADMITTED.try_with(|()| ()).is_ok()
 }
 
 impl Client {

@@ -14,10 +14,8 @@ use crate::client::service::{RunPermit, Service, Stage};
 pub(super) struct Progress {
     stage: Mutex<Stage>,
     has_advanced: Notify,
-    /// The clients that request handlers have.
+    /// The clients that request handlers have, and the consumers. In a drain, each of those returns after its current item.
     pub(super) handlers: TaskTracker,
-    /// The consumers that are still running. In a drain, each returns after its current item.
-    pub(super) consumers: TaskTracker,
     /// The periodic runs that are in progress.
     pub(super) runs: TaskTracker,
 }
@@ -25,7 +23,7 @@ pub(super) struct Progress {
 impl Progress {
     pub(super) fn new() -> Arc<Self> {
         let (stage, has_advanced) = (Mutex::new(Stage::SettingUp), Notify::new());
-        Arc::new(Self { stage, has_advanced, handlers: tracker(), consumers: tracker(), runs: tracker() })
+        Arc::new(Self { stage, has_advanced, handlers: tracker(), runs: tracker() })
     }
 
     pub(super) fn stage(&self) -> Stage {
