@@ -45,6 +45,13 @@ impl Client {
         Background { alive: Some(alive) }
     }
 
+    /// Waits until the session has ended, and returns the error of its calls.
+    pub(crate) async fn ended(&self) -> ClientError {
+        let mut states = self.states();
+        while states.next().await.is_some() {}
+        self.final_error()
+    }
+
     /// Returns why the driver has dropped a task that was still wanted.
     pub(crate) fn final_error(&self) -> ClientError {
         self.shared().ended().cloned().unwrap_or(ClientError::Stopped)

@@ -2,6 +2,7 @@
 
 use std::future::pending;
 
+use futures::FutureExt as _;
 use futures::future::BoxFuture;
 
 use super::Client;
@@ -10,7 +11,7 @@ use super::Client;
 ///
 /// | from this stage on | these stop |
 /// |---|---|
-/// | `Draining` | the readiness; consumers, after their items; periodic jobs, after their runs |
+/// | `Draining` | the readiness; candidates; consumers and periodic jobs after their items and runs, and then their terms |
 /// | `HandingOver` | shards, and the instances in registries |
 /// | `Refusing` | new requests |
 ///
@@ -28,8 +29,8 @@ pub(crate) enum Stage {
 
 /// The service that owns a session.
 pub(crate) trait Service: Send + Sync {
-    /// Lets a periodic run begin, unless the service is shutting down. The shutdown waits for the run until the result is dropped.
-    fn admit_run(&self) -> Option<RunPermit>;
+    /// Makes a drain wait for the runs of a periodic job, until the result is dropped.
+    fn track_runs(&self) -> RunPermit;
 
     /// Waits until the session has reached `stage`, or a later one.
     fn reached(&self, stage: Stage) -> BoxFuture<'_, ()>;
@@ -73,12 +74,13 @@ impl Client {
         self.handle.service.get().is_some()
     }
 
-    /// Calls [`Service::admit_run`]. Without a service, every run is admitted.
-    pub(crate) fn admit_run(&self) -> Option<RunPermit> {
-        self.handle
-            .service
-            .get()
-            .map_or_else(|| Some(Box::new(()) as RunPermit), |service| service.admit_run())
+    /// Calls [`Service::track_runs`].
+    pub(crate) fn track_runs(&self) -> Option<RunPermit> {
+        self.handle.service.get().map(|service| service.track_runs())
+    }
+
+    pub(crate) fn is_draining(&self) -> bool {
+        self.service_reached(Stage::Draining).now_or_never().is_some()
     }
 
     /// Calls [`Service::reached`]. Without a service, never returns.

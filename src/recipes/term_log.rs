@@ -7,12 +7,14 @@ use crate::types::{SessionId, ZnodePath, Zxid};
 
 use super::Guard;
 
-/// The reasons for the ends that a leadership cannot explain by itself.
-pub(crate) struct EndReasons<'a> {
-    /// Why the work returns.
-    pub(crate) returned: &'static str,
-    /// Why the future of `lead` is being dropped, if the caller knows.
-    pub(crate) dropped: &'a (dyn Fn() -> Option<&'static str> + Sync),
+/// Whose work a leadership runs.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Candidate {
+    /// A recipe's own. Its terms are not reported.
+    Recipe,
+    Program,
+    /// A job of a service. Its work returns only after a failure, and it begins no term in a drain.
+    Job,
 }
 
 /// A term in progress. Dropping this reports its end.
@@ -21,7 +23,7 @@ pub(super) struct TermLog<'a> {
     path: &'a ZnodePath,
     token: Zxid,
     session: SessionId,
-    reasons: &'a EndReasons<'a>,
+    candidate: Candidate,
     status: Tracked<JobStatus>,
     end: TermEnd,
 }
@@ -30,6 +32,7 @@ pub(super) struct TermLog<'a> {
 #[derive(Clone, Copy)]
 pub(super) enum TermEnd {
     Returned,
+    Resigned,
     Removed,
     LeaseLost,
     Dropped,
@@ -42,14 +45,14 @@ impl<'a> TermLog<'a> {
         path: &'a ZnodePath,
         guard: &Guard,
         previous: Option<SessionId>,
-        reasons: &'a EndReasons<'a>,
+        candidate: Candidate,
     ) -> Self {
         let (token, session) = (guard.token(), guard.node().stat.ephemeral_owner);
         let previous_session = previous.map(tracing::field::display);
         tracing::info!(path = path.as_str(), %token, %session, previous_session, "a job's term began");
         let (status, began) = (client.track(|work| work.jobs.track(path)), client.clock().now().wall);
         status.lock().term = Some(TermStatus { token, began, previous, state: JobState::Running });
-        Self { client, path, token, session, reasons, status, end: TermEnd::Dropped }
+        Self { client, path, token, session, candidate, status, end: TermEnd::Dropped }
     }
 
     pub(super) fn end(mut self, end: TermEnd) {
@@ -65,8 +68,11 @@ impl<'a> TermLog<'a> {
         }
         match self.end {
             TermEnd::Dropped if std::thread::panicking() => "the job panicked",
-            TermEnd::Dropped => (self.reasons.dropped)().unwrap_or("the application cancelled the job"),
-            TermEnd::Returned => self.reasons.returned,
+            TermEnd::Dropped | TermEnd::Resigned if self.client.is_draining() => "the replica shut down",
+            TermEnd::Dropped => "the application cancelled the job",
+            TermEnd::Resigned => "the job's shard moved",
+            TermEnd::Returned if self.candidate == Candidate::Job => "the job failed",
+            TermEnd::Returned => "the job returned",
             TermEnd::Removed => "a different client deleted the holder's znode",
             TermEnd::LeaseLost => {
                 "the lease ran out, because the process was paused or could not reach a quorum"

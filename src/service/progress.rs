@@ -16,7 +16,7 @@ pub(super) struct Progress {
     has_advanced: Notify,
     /// The clients that request handlers have, and the consumers. In a drain, each of those returns after its current item.
     pub(super) handlers: TaskTracker,
-    /// The periodic runs that are in progress.
+    /// The periodic jobs. In a drain, each stops after its current run.
     pub(super) runs: TaskTracker,
 }
 
@@ -57,10 +57,8 @@ impl Progress {
 }
 
 impl Service for Arc<Progress> {
-    fn admit_run(&self) -> Option<RunPermit> {
-        // The run is counted first, so that a drain which begins now cannot miss it.
-        let permit = Box::new(self.runs.token());
-        if self.stage() >= Stage::Draining { None } else { Some(permit) }
+    fn track_runs(&self) -> RunPermit {
+        Box::new(self.runs.token())
     }
 
     fn reached(&self, stage: Stage) -> BoxFuture<'_, ()> {

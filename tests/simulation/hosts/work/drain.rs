@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures::FutureExt as _;
 use futures::future::{join, try_join};
 use parking_lot::Mutex;
-use quorate::recipes::{Leadership, RecipeError, Registration, Registry, Run};
+use quorate::recipes::{Leadership, Queue, RecipeError, Registration, Registry, Run, Term};
 use quorate::service::{BoxError, ServiceHandle, SessionScope};
 use quorate::{Server, SessionId};
 use quorate_sim::World;
@@ -185,5 +185,80 @@ fn run_in_the_drain_still_reaches_the_service_and_the_result_of_set_up() {
         assert!(service.current().is_err());
         host.exited().await;
         assert_eq!(*reached.lock(), [7]);
+    });
+}
+
+#[test]
+fn periodic_job_moves_at_the_signal_also_from_a_loop_of_the_program() {
+    for is_own_loop in [false, true] {
+        check(0..2, async |world: World| {
+            let runs = Arc::<Mutex<Vec<_>>>::default();
+            let shared = Arc::clone(&runs);
+            let set_up = move |session: SessionScope| {
+                let (runs, leadership) =
+                    (Arc::clone(&shared), Leadership::new(session.client(), "/job").unwrap());
+                let work = move |run: Run| {
+                    runs.lock().push(run.due().as_millis());
+                    ready(Ok::<_, BoxError>(()))
+                };
+                let job = move |term: Term| term.every(seconds(1), work.clone());
+                if is_own_loop {
+                    session.spawn(async move {
+                        loop {
+                            drop(leadership.lead(&job).await?);
+                        }
+                    });
+                } else {
+                    session.lead(leadership, job);
+                }
+                ready(Ok(()))
+            };
+            let apps: [App; 3] =
+                start_with(&world, || ServiceHandle::new().with_drain(seconds(10), seconds(5)), set_up).await;
+            // Two replicas drain together, so at least one of them is the leader or the next in line.
+            for leaving in [[0, 1], [1, 2], [2, 0]] {
+                leaving.iter().for_each(|at| apps[*at].signal());
+                runs.lock().clear();
+                world.sleep(seconds(8)).await;
+                assert!(runs.lock().len() >= 7, "{:?}", runs.lock());
+                for at in leaving {
+                    apps[at].host.exited().await;
+                    apps[at].host.restart();
+                }
+                until(&world, || apps.iter().all(|app| app.service.current().is_ok())).await;
+                world.sleep(seconds(15)).await;
+            }
+        });
+    }
+}
+
+#[test]
+fn requests_are_refused_halfway_during_a_long_item_that_can_still_use_the_service() {
+    check(0..1, async |world: World| {
+        let service = ServiceHandle::new().with_drain(Duration::ZERO, seconds(10));
+        let (inside, outcome) = (service.clone(), Arc::<Mutex<Option<bool>>>::default());
+        let shared = Arc::clone(&outcome);
+        let set_up = move |session: SessionScope| {
+            let (service, outcome) = (inside.clone(), Arc::clone(&shared));
+            session.consume(Queue::new(session.client(), "/q").unwrap(), move |_| {
+                let (service, outcome) = (service.clone(), Arc::clone(&outcome));
+                async move {
+                    sleep(seconds(9)).await;
+                    *outcome.lock() = Some(service.client().is_ok());
+                    Ok(())
+                }
+            });
+            ready(Ok(()))
+        };
+        let [app] = start_with(&world, || service.clone(), set_up).await;
+        Queue::new(&app.client(), "/q").unwrap().put("").await.unwrap();
+        world.sleep(seconds(1)).await;
+        app.signal();
+        world.sleep(seconds(4)).await;
+        assert!(service.current().is_ok());
+        world.sleep(seconds(2)).await;
+        assert!(service.current().is_err());
+        app.host.exited().await;
+        assert_eq!(*outcome.lock(), Some(true));
     });
 }

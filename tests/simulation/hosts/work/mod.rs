@@ -6,6 +6,7 @@ mod drain;
 mod failing_items;
 mod logs;
 mod many_handlers;
+mod nested;
 mod periodic;
 mod queue_under_faults;
 mod reports;

@@ -1,0 +1,99 @@
+//! Work that is started inside a job or a shard ends with it.
+
+use std::future::ready;
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use quorate::recipes::{Item, Leadership, Queue, contenders};
+use quorate::service::{BoxError, SessionScope};
+use quorate_sim::World;
+use tokio::time::sleep;
+
+use super::support::{App, check, seconds, start, until};
+
+/// Checks that items are handled one at a time.
+#[derive(Clone, Default)]
+struct Desk {
+    busy: Arc<tokio::sync::Mutex<()>>,
+    begun: Arc<Mutex<Vec<u32>>>,
+}
+
+impl Desk {
+    fn consume(&self, session: &SessionScope) {
+        let desk = self.clone();
+        session.consume(Queue::new(session.client(), "/q").unwrap(), move |item| desk.clone().handle(item));
+    }
+
+    async fn handle(self, item: Item) -> Result<(), BoxError> {
+        // A panic would only count as a failure of the item.
+        let alone = self.busy.try_lock();
+        self.begun.lock().push(if alone.is_ok() {
+            std::str::from_utf8(item.data())?.parse()?
+        } else {
+            u32::MAX
+        });
+        sleep(Duration::from_millis(300)).await;
+        Ok(())
+    }
+
+    async fn in_a_job(world: &World) -> (Self, [App; 3]) {
+        let desk = Self::default();
+        let shared = desk.clone();
+        let set_up = move |session: SessionScope| {
+            let (desk, inside) = (shared.clone(), session.clone());
+            session.lead(Leadership::new(session.client(), "/job").unwrap(), move |_| {
+                desk.consume(&inside);
+                ready(Ok(()))
+            });
+            ready(Ok(()))
+        };
+        (desk, start(world, set_up).await)
+    }
+}
+
+async fn fill(app: &App, count: u32) {
+    let queue = Queue::new(&app.client(), "/q").unwrap();
+    for number in 0..count {
+        queue.put(number.to_string()).await.unwrap();
+    }
+}
+
+async fn roll(world: &World, apps: &[App]) {
+    for app in apps {
+        world.sleep(seconds(1)).await;
+        app.shut_down().await;
+        app.host.restart();
+        until(world, || app.service.current().is_ok()).await;
+    }
+}
+
+#[test]
+fn consumer_of_a_job_ends_with_each_term() {
+    check(0..4, async |world: World| {
+        let (desk, apps) = Desk::in_a_job(&world).await;
+        fill(&apps[0], 40).await;
+        for _ in 0..5 {
+            world.sleep(seconds(1)).await;
+            let client = apps[0].client();
+            client.delete(&contenders(&client, "/job").await.unwrap()[0].path).await.unwrap();
+        }
+        until(&world, || desk.begun.lock().contains(&39)).await;
+        let mut begun = desk.begun.lock().clone();
+        // After an operator's deletion, the next leader can be faster than the last one's clean-up.
+        begun.retain(|number| *number != u32::MAX);
+        assert!(desk.begun.lock().len() - begun.len() <= 5, "{:?}", desk.begun.lock());
+        assert!(begun.len() <= 45, "{begun:?}");
+    });
+}
+
+#[test]
+fn consumer_of_a_job_keeps_the_exact_order_through_a_rollout_and_repeats_no_item() {
+    check(0..4, async |world: World| {
+        let (desk, apps) = Desk::in_a_job(&world).await;
+        fill(&apps[0], 60).await;
+        roll(&world, &apps).await;
+        until(&world, || desk.begun.lock().len() >= 60).await;
+        assert_eq!(*desk.begun.lock(), Vec::from_iter(0..60));
+    });
+}
