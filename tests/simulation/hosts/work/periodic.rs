@@ -250,17 +250,25 @@ fn due_time_in_seconds_restarts_the_schedule_with_a_warning() {
 }
 
 #[test]
-fn second_job_at_a_path_is_reported() {
+fn second_job_at_a_path_stops_the_service() {
     check(0..1, async |world: World| {
         let log = Log::start(Level::WARN);
         let set_up = async |session: SessionScope| {
-            for path in ["/once", "/twice", "/twice"] {
-                session.lead(Leadership::new(session.client(), path)?, |term| term.every(PERIOD, idle));
-            }
+            let lead = |session: &SessionScope, path| {
+                session
+                    .lead(Leadership::new(session.client(), path).unwrap(), |term| term.every(PERIOD, idle));
+            };
+            lead(&session, "/once");
+            lead(&session, "/twice");
+            session.clone().spawn(async move {
+                sleep(seconds(5)).await;
+                lead(&session, "/twice");
+                Ok(())
+            });
             Ok(())
         };
-        let [_app] = start(&world, set_up).await;
-        log.assert_count(&["two jobs have the same path"], 1);
-        log.assert_count(&["two jobs have the same path", "/twice"], 1);
+        let [app] = start(&world, set_up).await;
+        app.host.exited().await;
+        log.assert_count(&["the service has stopped", "two jobs have the path /twice"], 1);
     });
 }
