@@ -34,7 +34,7 @@ impl Shards {
             client,
             path,
             count,
-            grace: Duration::ZERO,
+            grace: None,
             strategy: Arc::new(move |members, owners| strategy::balance_with_seed(seed, members, owners)),
             awaits_work: false,
             local: Arc::default(),
@@ -67,8 +67,8 @@ impl Shards {
 
     /// Like [`serve`](Self::serve), but hands its shards over and returns once `stop` has completed. Each shard is released
     /// only when its next owner is known, or when it has waited for one for ten seconds or the [grace](Self::grace), whichever is
-    /// longer. Without a quorum, this drops the work and returns after 1.5 seconds, or after the grace if that is longer. In any
-    /// case, it returns within ten seconds plus the grace.
+    /// longer. Without a quorum, this drops the work and returns after 1.5 seconds, or after a grace that you have set, if that is
+    /// longer. In any case, it returns within ten seconds plus that grace.
     ///
     /// # Errors
     ///
@@ -93,22 +93,20 @@ impl Shards {
         let owning = pin!(self.own_shards(&member, plans, left.clone(), &work));
         let cut_off = pin!(async {
             left.await;
-            let is_cut_off = give_up(
-                &self.client,
-                self.grace.max(ENDING_PATIENCE),
-                self.grace.saturating_add(HAND_OVER_LIMIT),
-            );
+            let grace = self.grace.unwrap_or_default();
+            let is_cut_off =
+                give_up(&self.client, grace.max(ENDING_PATIENCE), grace.saturating_add(HAND_OVER_LIMIT));
             select(pin!(self.client.session_lost()), pin!(is_cut_off)).await;
             Ok(())
         });
         select(cut_off, owning).await.factor_first().0
     }
 
-    /// Sets how long the work for a shard may continue after [`Shard::moving`], for example to save its state. By default it
-    /// is dropped at once. The next owner waits meanwhile.
+    /// Sets how long the work for a shard may continue after [`Shard::moving`], for example to save its state. By default, work
+    /// that has awaited `moving` gets five seconds, and other work is dropped at once. The next owner waits meanwhile.
     #[must_use]
     pub fn grace(self, grace: Duration) -> Self {
-        Self { grace, ..self }
+        Self { grace: Some(grace), ..self }
     }
 
     /// Replaces the function that assigns the shards. Give all members the same one. The default is [`balance`](super::balance), except that a

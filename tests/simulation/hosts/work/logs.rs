@@ -2,9 +2,7 @@ use std::error::Error;
 use std::fmt::{self, Debug, Display, Formatter};
 use std::future::{pending, ready};
 
-use quorate::recipes::{
-    Config, Leadership, Lock, Mirror, Queue, RwLock, Semaphore, Shard, Shards, contenders,
-};
+use quorate::recipes::{Config, Leadership, Lock, Queue, RwLock, Semaphore, Shards, contenders};
 use quorate::service::{BoxError, SessionScope};
 use quorate_sim::World;
 use tokio::time::sleep;
@@ -230,34 +228,6 @@ fn each_term_is_logged_with_the_reason_for_its_end() {
             log.assert_count(&["term ended", "/job", reason], 1);
         }
         assert!(log.count(&["term ended", "/broken", "the job failed"]) > 0);
-    });
-}
-
-#[test]
-fn flush_without_a_grace_period_warns_once() {
-    async fn flush(shard: Shard) -> Result<(), BoxError> {
-        shard.moving().await;
-        sleep(seconds(1)).await;
-        Ok(())
-    }
-    check(0..1, async |world: World| {
-        let log = Log::start(Level::WARN);
-        let set_up = async |session: SessionScope| {
-            let shards = |path| Shards::new(session.client(), path, 3);
-            shards("/inline")?
-                .serve_until("here", sleep(seconds(1)), async |shard| drop(flush(shard).await))
-                .await?;
-            session.serve_shards(shards("/tasks")?, "here", flush).await?;
-            session.serve_shards(shards("/with-grace")?.grace(seconds(2)), "here", flush).await?;
-            session.serve_shards(shards("/no-flush")?, "here", |_| pending()).await?;
-            Ok(())
-        };
-        let [app] = start(&world, set_up).await;
-        world.sleep(seconds(1)).await;
-        app.shut_down().await;
-        for (path, warnings) in [("/inline", 1), ("/tasks", 1), ("/with-grace", 0), ("/no-flush", 0)] {
-            log.assert_count(&[path, "no grace period"], warnings);
-        }
     });
 }
 

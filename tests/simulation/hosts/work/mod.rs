@@ -10,5 +10,6 @@ mod nested;
 mod periodic;
 mod queue_under_faults;
 mod reports;
+mod shards;
 mod support;
 mod under_faults;
