@@ -67,6 +67,12 @@ impl TenureOwner {
         Self(Tenure(Arc::new(state)))
     }
 
+    /// Makes the duties stop after their current items and runs, and waits for that.
+    pub(super) async fn wind_down(&self) {
+        self.0.0.winding_down.cancel();
+        self.0.0.duties.wait().await;
+    }
+
     /// Drops the adopted tasks. Returns once the deletions of their nodes precede the next request of `client`.
     pub(super) async fn end(self, client: &Client) {
         let state = &self.0.0;

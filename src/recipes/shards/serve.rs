@@ -10,6 +10,7 @@ use futures::future::{Either, select};
 
 use super::super::RecipeError;
 use super::super::sessions::{ENDING_PATIENCE, give_up};
+use super::owner::WorkEnd;
 use super::{HAND_OVER_LIMIT, Shard, Shards, strategy, target};
 use crate::client::{Client, WorkEvent};
 use crate::types::ZnodePath;
@@ -79,7 +80,16 @@ impl Shards {
         stop: impl Future<Output = ()>,
         work: impl Fn(Shard) -> F,
     ) -> Result<(), RecipeError> {
-        let (address, mut stop) = (address.into(), pin!(stop));
+        self.serve_as_member(address.into(), stop, |shard| work(shard).map(|()| WorkEnd::Done)).await
+    }
+
+    pub(super) async fn serve_as_member<F: Future<Output = WorkEnd>>(
+        &self,
+        address: String,
+        stop: impl Future<Output = ()>,
+        work: impl Fn(Shard) -> F,
+    ) -> Result<(), RecipeError> {
+        let mut stop = pin!(stop);
         let session = match select(stop.as_mut(), pin!(self.prepare())).await {
             Either::Left(_) => return Ok(()),
             Either::Right((session, _)) => session?,

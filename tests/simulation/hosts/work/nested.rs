@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use quorate::recipes::{Item, Leadership, Queue, contenders};
+use quorate::recipes::{Item, Leadership, Queue, Shards, contenders};
 use quorate::service::{BoxError, SessionScope};
 use quorate_sim::World;
 use tokio::time::sleep;
@@ -96,4 +96,50 @@ fn consumer_of_a_job_keeps_the_exact_order_through_a_rollout_and_repeats_no_item
         until(&world, || desk.begun.lock().len() >= 60).await;
         assert_eq!(*desk.begun.lock(), Vec::from_iter(0..60));
     });
+}
+
+#[test]
+fn consumer_of_a_shard_moves_with_it_between_two_items_also_from_a_nested_job() {
+    for has_job in [false, true] {
+        check(0..4, async |world: World| {
+            let desk = Desk::default();
+            let shared = desk.clone();
+            let set_up = move |session: SessionScope| {
+                let (desk, inside) = (shared.clone(), session.clone());
+                let work = move |_| {
+                    let (desk, session) = (desk.clone(), inside.clone());
+                    let job = move |_| {
+                        desk.consume(&session);
+                        ready(Ok(()))
+                    };
+                    if !has_job {
+                        return job(None);
+                    }
+                    inside
+                        .lead(Leadership::new(inside.client(), "/job").unwrap(), move |term| job(Some(term)));
+                    ready(Ok(()))
+                };
+                async move {
+                    let address = session.client().connected().await?.to_string();
+                    Ok(session
+                        .serve_shards(Shards::new(session.client(), "/s", 1)?, address, work)
+                        .await
+                        .map(drop)?)
+                }
+            };
+            let apps: [App; 3] = start(&world, set_up).await;
+            fill(&apps[0], 80).await;
+            // Each deletion moves the shard away, and it may return later.
+            for _ in 0..4 {
+                world.sleep(seconds(1)).await;
+                let client = apps[0].client();
+                for member in client.children("/s/members").await.unwrap().names {
+                    drop(client.delete(format!("/s/members/{member}")).await);
+                }
+            }
+            roll(&world, &apps).await;
+            until(&world, || desk.begun.lock().len() >= 80).await;
+            assert_eq!(*desk.begun.lock(), Vec::from_iter(0..80));
+        });
+    }
 }

@@ -2,6 +2,7 @@
 
 use std::future::pending;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -10,7 +11,7 @@ use quorate::service::{BoxError, SessionScope};
 use quorate_sim::World;
 use tokio::time::sleep;
 
-use super::support::{check, seconds, start};
+use super::support::{check, seconds, start, until};
 
 #[test]
 fn work_that_awaits_its_move_gets_five_seconds_unless_a_grace_is_set() {
@@ -54,6 +55,45 @@ fn work_that_awaits_its_move_gets_five_seconds_unless_a_grace_is_set() {
             assert_eq!(
                 (*saved.lock(), world.now().since(began).as_secs()),
                 (if saves { 4 } else { 0 }, takes)
+            );
+        });
+    }
+}
+
+#[test]
+fn state_survives_an_error_but_not_a_panic_and_the_backoff_survives_both() {
+    for panics in [false, true] {
+        check(0..2, async |world: World| {
+            let attempts = Arc::<Mutex<Vec<_>>>::default();
+            let shared = Arc::clone(&attempts);
+            let set_up = move |session: SessionScope| {
+                let attempts = Arc::clone(&shared);
+                let work = move |shard: Shard| {
+                    attempts.lock().push((shard.state::<AtomicU32>().fetch_add(1, Relaxed), shard.token()));
+                    async move {
+                        if panics {
+                            std::panic::resume_unwind(Box::new("broken"))
+                        } else {
+                            Err("broken".into())
+                        }
+                    }
+                };
+                async move {
+                    Ok(session
+                        .serve_shards(Shards::new(session.client(), "/s", 1)?, "here", work)
+                        .await
+                        .map(drop)?)
+                }
+            };
+            let [_app] = start(&world, set_up).await;
+            until(&world, || !attempts.lock().is_empty()).await;
+            // The pauses add up to 6.3 seconds before the seventh attempt, and to 12.7 before the next.
+            world.sleep(seconds(10)).await;
+            let (counts, mut tokens): (Vec<_>, Vec<_>) = attempts.lock().iter().copied().unzip();
+            tokens.dedup();
+            assert_eq!(
+                (counts, tokens.len()),
+                if panics { (vec![0; 7], 7) } else { (Vec::from_iter(0..7), 1) }
             );
         });
     }
