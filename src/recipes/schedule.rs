@@ -1,6 +1,10 @@
 //! The stored schedule of a periodic job.
 
+use std::time::Duration;
+
 use serde::{Deserialize, Serialize};
+
+use super::retry_delay::{FIRST_DELAY, LONGEST_DELAY, SUSPICIOUS_ATTEMPTS};
 
 /// How far the ensemble's time may step back, as it can in a failover, before a due time is considered wrong. In milliseconds.
 const CLOCK_TOLERANCE: i64 = 60_000;
@@ -14,16 +18,50 @@ pub struct Schedule {
     /// The period in milliseconds. It is stored only for monitoring.
     #[serde(default)]
     pub period: i64,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    unfinished: Option<Unfinished>,
+}
+
+/// The attempts at the due run that are in progress, or have ended with their sessions.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+struct Unfinished {
+    attempts: u32,
+    /// When the last one began, in milliseconds since 1970.
+    began: i64,
 }
 
 impl Schedule {
     /// The name of the node.
     pub const NODE: &str = "next-run";
 
+    pub(super) const fn new(due: i64, period: i64) -> Self {
+        Self { due, period, unfinished: None }
+    }
+
+    pub(super) const fn with_period(self, period: i64) -> Self {
+        Self { period, ..self }
+    }
+
+    /// Returns the schedule during an attempt that began at `began`.
+    pub(super) fn during_run(self, began: i64) -> Self {
+        let attempts = self.unfinished.map_or(0, |unfinished| unfinished.attempts).saturating_add(1);
+        Self { unfinished: Some(Unfinished { attempts, began }), ..self }
+    }
+
+    /// Returns how long the next attempt must still wait, because the last ones have ended with their sessions.
+    pub(super) fn delay_left(self, now: i64) -> Option<Duration> {
+        let Unfinished { attempts, began } = self.unfinished?;
+        let delay =
+            FIRST_DELAY.saturating_mul(2_u32.saturating_pow(attempts.checked_sub(SUSPICIOUS_ATTEMPTS)?));
+        // The distance also limits the wait after the clocks were set back.
+        let left = delay.min(LONGEST_DELAY).saturating_sub(Duration::from_millis(now.abs_diff(began)));
+        (!left.is_zero()).then_some(left)
+    }
+
     /// Returns the schedule after a run that began at `began`. That run stands for all due times until then.
     pub(super) fn after_run(self, began: i64) -> Self {
         let into_period = began.saturating_sub(self.due).checked_rem(self.period).unwrap_or(0);
-        Self { due: began.saturating_sub(into_period).saturating_add(self.period), ..self }
+        Self::new(began.saturating_sub(into_period).saturating_add(self.period), self.period)
     }
 
     /// Returns how many later due times have also passed by `now`.

@@ -4,18 +4,22 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::FutureExt as _;
 
-use crate::client::{ClientError, Created, Multi, NodeData};
+use crate::client::{ClientError, Created, Multi, NodeData, OwnedNode};
 use crate::types::{AclEntry, CreateMode, ErrorCode, ExpectedVersion, Stat, Write, ZnodePath};
 
 use super::super::completion::Completion;
+use super::super::retry_delay::{FIRST_DELAY, LONGEST_DELAY};
 use super::super::{Guard, RecipeError};
 use super::Queue;
-use super::entry::Attempt;
+use super::entry::{Attempt, Entry};
 
 /// An item that this client is processing. If it is dropped, the item returns to its original position in the queue, and
 /// is taken again at once. So call [`retry_after`](Self::retry_after) for an item that has failed.
 ///
 /// In a handler of `SessionScope::consume`, the handler's result decides instead: `Ok` removes the item, and an error retries it later.
+///
+/// An item whose attempts keep ending with their sessions, as when it kills its process, is put back with a delay that doubles from a
+/// second up to five minutes. It keeps its place after one crash, and often after two.
 ///
 /// An item can be processed more than once, each time with a new fencing token. If you need an idempotency key, put it into the item's data.
 #[derive(Debug)]
@@ -28,17 +32,18 @@ pub struct Item {
 /// An item's node, and the guard for it. A supervisor shares it with the handler, so that it outlives a handler that fails.
 #[derive(Debug)]
 pub(super) struct Claim {
+    /// The node that [counts](super::crashes) this attempt. It comes first, so that it is deleted before the claim is released.
+    pub(super) counter: Option<OwnedNode>,
     pub(super) guard: Guard,
-    queue: Queue,
-    priority: u16,
+    pub(super) queue: Queue,
+    pub(super) entry: Entry,
     pub(super) path: ZnodePath,
     pub(super) stat: Stat,
     data: Bytes,
 }
 
 impl Item {
-    pub(super) fn new(guard: Guard, queue: Queue, priority: u16, path: ZnodePath, node: &NodeData) -> Self {
-        let claim = Claim { guard, queue, priority, path, stat: node.stat, data: node.bytes() };
+    pub(super) fn new(claim: Claim) -> Self {
         Self { claim: Arc::new(claim), completion: Completion::default() }
     }
 
@@ -100,6 +105,17 @@ impl Item {
 }
 
 impl Claim {
+    pub(super) fn new(guard: Guard, queue: Queue, entry: Entry, path: ZnodePath, node: &NodeData) -> Self {
+        Self { counter: None, guard, queue, entry, path, stat: node.stat, data: node.bytes() }
+    }
+
+    /// Doubles the delay with which a retry was added. So all consumers continue one backoff, and the item needs no counter for that.
+    pub(super) fn next_delay(&self) -> Duration {
+        let delay = self.entry.due.saturating_sub(self.stat.ctime.as_millis());
+        let millis = if self.entry.attempt == Attempt::Retry { u64::try_from(delay).unwrap_or(0) } else { 0 };
+        Duration::from_secs((millis + 500) / 1_000 * 2).clamp(FIRST_DELAY, LONGEST_DELAY)
+    }
+
     pub(super) async fn remove_with(&self, add: impl FnOnce(Multi) -> Multi) -> Result<(), RecipeError> {
         self.guard.write(|multi| self.delete_in(add(multi))).await.map(drop)
     }
@@ -121,13 +137,13 @@ impl Claim {
         }
     }
 
-    /// Replaces the item by a delayed copy, and returns the copy's path.
-    pub(super) async fn put_back(&self, delay: Duration) -> Result<ZnodePath, RecipeError> {
+    /// Replaces the item by a delayed copy, and returns the copy.
+    pub(super) async fn put_back(&self, delay: Duration) -> Result<Created, RecipeError> {
         let (acl, _) = self.queue.client.acl(&self.path).await?;
         if acl.entries().iter().any(is_redacted) {
             return Err(ClientError::from(ErrorCode::NoAuth).into());
         }
-        let path = (&self.queue.new_entry(self.priority, delay, Attempt::Retry)).into();
+        let path = (&self.queue.new_entry(self.entry.priority, delay, Attempt::Retry)).into();
         let again = Write::Create {
             path,
             data: Some(self.data.clone()),
@@ -136,7 +152,7 @@ impl Claim {
         };
         // The deletion comes first, so that a quota has space for the copy.
         let results = self.guard.write(|multi| self.delete_in(multi).write(again)).await?;
-        Ok(results.last().and_then(Created::last_of).ok_or(ClientError::UnexpectedAnswer)?.path)
+        Ok(results.last().and_then(Created::last_of).ok_or(ClientError::UnexpectedAnswer)?)
     }
 
     fn delete_in(&self, multi: Multi) -> Multi {

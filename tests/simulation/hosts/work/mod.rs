@@ -1,6 +1,7 @@
 //! The jobs, consumers and shards of a service: how they fail, and what their owner can see.
 
 mod consumers;
+mod crashes;
 mod delays;
 mod drain;
 mod failing_items;
