@@ -73,7 +73,7 @@ pub struct Watched<T> {
 /// session's own earlier writes, and never from an older state than the session has seen.
 ///
 /// It never sees a later write of its client, even if it is retried after a reconnect. A write that could change its answer is sent
-/// only once that has arrived, and later calls wait behind that write.
+/// only once that has arrived, and later calls wait behind that write, except for `local` reads.
 ///
 /// If the server is in this process and nothing is in flight, the read is answered on the caller's thread, in the first poll.
 #[must_use = "a read does nothing unless it is awaited"]
@@ -105,9 +105,13 @@ impl<T: Send + 'static> ReadCall<T> {
         Self { level: ReadLevel::Local, ..self }
     }
 
-    fn call(self) -> Call<T> {
-        let operation =
-            Operation::Request(Request::Read { read: self.read, level: self.level, watch: false });
+    /// Sends the read for a caller that does not mind if it sees later writes of this client. So those do not wait for it.
+    pub(crate) fn probe(self) -> Call<T> {
+        self.call(Operation::Probe)
+    }
+
+    fn call(self, kind: fn(Request) -> Operation) -> Call<T> {
+        let operation = kind(Request::Read { read: self.read, level: self.level, watch: false });
         Call::new(self.client, operation, self.finish)
     }
 }
@@ -117,7 +121,7 @@ impl<T: Send + 'static> IntoFuture for ReadCall<T> {
     type IntoFuture = Call<T>;
 
     fn into_future(self) -> Call<T> {
-        self.call()
+        self.call(Operation::Request)
     }
 }
 
@@ -168,7 +172,7 @@ impl<T: Send + 'static> IntoFuture for WatchableRead<T> {
     type IntoFuture = Call<T>;
 
     fn into_future(self) -> Call<T> {
-        self.0.call()
+        self.0.call(Operation::Request)
     }
 }
 
@@ -220,7 +224,9 @@ impl Stream for ChildPages {
                 PageState::Next(after) => {
                     let after = *after;
                     let read = Read::ChildrenPage { path: self.path.clone(), after, limit: self.limit };
-                    self.state = PageState::Loading(Box::new(ReadCall::new(&self.client, read, page).call()));
+                    self.state = PageState::Loading(Box::new(
+                        ReadCall::new(&self.client, read, page).call(Operation::Request),
+                    ));
                 }
                 PageState::Loading(call) => match ready!(call.poll_unpin(context)) {
                     Ok((names, next)) => {

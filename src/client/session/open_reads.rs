@@ -5,26 +5,25 @@
 //!
 //! Queries of machines are left out. A machine is one node, so its commands and queries could no longer be pipelined at all.
 
-use std::collections::BTreeMap;
-use std::collections::btree_map::Entry;
-use std::ops::Bound;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::super::parts::Part;
 use crate::peer::Request;
 use crate::types::{Query, RequestPath};
 
+/// Tags grow in the order in which the calls were issued.
 #[derive(Debug, Default)]
 pub(super) struct OpenReads {
-    /// How many reads there are of each node.
-    nodes: BTreeMap<RequestPath, usize>,
-    /// The subtree that each request reads, by its tag. There are few, except in a multi or a burst of watches.
+    /// Each node that is read, with the tag of the read.
+    nodes: BTreeSet<(RequestPath, u64)>,
+    /// The subtrees that each request reads, by its tag. There are few, except in a burst of watches.
     subtrees: BTreeMap<u64, Vec<RequestPath>>,
 }
 
 impl OpenReads {
     pub(super) fn sent(&mut self, tag: u64, request: &Request) {
         each_read(request, |part| match part {
-            Part::Node(path) | Part::Child(path) => *self.nodes.entry(path).or_default() += 1,
+            Part::Node(path) | Part::Child(path) => drop(self.nodes.insert((path, tag))),
             Part::Subtree(path) => self.subtrees.entry(tag).or_default().push(path),
         });
     }
@@ -33,44 +32,36 @@ impl OpenReads {
     pub(super) fn answered(&mut self, tag: u64, request: Option<&Request>) {
         self.subtrees.remove(&tag);
         let Some(request) = request else { return };
-        each_read(request, |part| {
-            if let Part::Node(path) | Part::Child(path) = part
-                && let Entry::Occupied(mut count) = self.nodes.entry(path)
-            {
-                *count.get_mut() -= 1;
-                if *count.get() == 0 {
-                    count.remove();
-                }
-            }
+        each_read(request, |(Part::Node(path) | Part::Child(path) | Part::Subtree(path))| {
+            self.nodes.remove(&(path, tag));
         });
     }
 
-    /// Returns whether `request` could change the answer to one of the reads.
-    pub(super) fn is_changed_by(&self, request: &Request) -> bool {
+    /// Returns whether `request` could change the answer to a read that was issued before it.
+    pub(super) fn is_changed_by(&self, tag: u64, request: &Request) -> bool {
         let mut is_changed = false;
         if !(self.nodes.is_empty() && self.subtrees.is_empty()) {
-            Part::each_changed(request, &mut |part| is_changed = is_changed || self.overlaps(&part));
+            Part::each_changed(request, &mut |part| is_changed = is_changed || self.overlaps(tag, &part));
         }
         is_changed
     }
 
-    fn overlaps(&self, changed: &Part) -> bool {
+    fn overlaps(&self, tag: u64, changed: &Part) -> bool {
         let (Part::Node(path) | Part::Child(path) | Part::Subtree(path)) = changed;
-        let mut tops = self.subtrees.values().flatten();
-        let has_node = |path: &str| self.nodes.contains_key(path);
+        let mut tops = self.subtrees.range(..tag).flat_map(|(_, tops)| tops);
+        let has_node = |path: RequestPath| self.nodes.range((path.clone(), 0)..(path, tag)).next().is_some();
         match changed {
-            Part::Node(_) => has_node(path.as_str()) || tops.any(|top| contains(top, path)),
+            Part::Node(_) => has_node(path.clone()) || tops.any(|top| contains(top, path)),
             Part::Child(_) => {
                 // The name of a sequential node ends in a number that is not known yet.
-                let numbers = (format!("{path}0"), format!("{path}:"));
-                let numbered = (Bound::Included(&*numbers.0), Bound::Excluded(&*numbers.1));
-                has_node(path.as_str())
-                    || path.parent_str().is_some_and(has_node)
-                    || self.nodes.range::<str, _>(numbered).next().is_some()
+                let numbered = (format!("{path}0").into(), 0)..(format!("{path}:").into(), 0);
+                has_node(path.clone())
+                    || path.parent_str().is_some_and(|parent| has_node(parent.into()))
+                    || self.nodes.range(numbered).any(|(_, read)| *read < tag)
                     || tops.any(|top| contains(top, path))
             }
             Part::Subtree(_) => {
-                self.nodes.keys().any(|node| contains(path, node))
+                self.nodes.iter().any(|(node, read)| *read < tag && contains(path, node))
                     || tops.any(|top| contains(top, path) || contains(path, top))
             }
         }
@@ -100,7 +91,8 @@ mod tests {
         open.sent(1, &read);
         open.sent(2, &read);
         open.answered(1, Some(&read));
-        let waits = open.is_changed_by(&write);
+        assert!(!open.is_changed_by(0, &write), "{requests}");
+        let waits = open.is_changed_by(3, &write);
         open.answered(2, Some(&read));
         assert!(open.nodes.is_empty() && open.subtrees.is_empty(), "{requests}");
         waits

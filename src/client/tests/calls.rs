@@ -457,3 +457,20 @@ fn write_is_sent_after_the_answer_to_a_read_that_it_changes() {
     let sent = Vec::from_iter(link.requests().iter().map(|(_, request)| set_of(request)));
     assert_eq!(sent, [("/a".into(), number(2, 1)), ("/c".into(), number(3, 1))]);
 }
+
+#[test]
+fn local_read_passes_a_write_that_waits_and_does_not_hold_it_up() {
+    let mut world = World::new();
+    let mut link = world.attach();
+    world.issue(world.client.exists("/a"));
+    world.issue(world.client.set("/a", "x"));
+    world.issue(world.client.exists("/a").local());
+    let requests = link.requests();
+    assert!(matches!(requests[..], [_, (_, Request::Read { level: ReadLevel::Local, .. })]));
+    link.refuse(requests[0].0, ErrorCode::NoNode);
+    world.run();
+    assert_eq!(
+        Vec::from_iter(link.requests().iter().map(|(_, request)| set_of(request))),
+        [("/a".into(), number(1, 1))]
+    );
+}
