@@ -1,9 +1,11 @@
+use std::panic::catch_unwind;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
 
 use crate::client::{Client, NodeData, SessionState};
+use crate::machine::panic_message;
 use crate::peer::EnsembleProblem;
 use crate::types::{ZnodePath, Zxid};
 
@@ -34,7 +36,7 @@ impl Source {
     ) -> Option<Result<T, RecipeError>> {
         self.modified = node.as_ref().map(|node| node.stat.mzxid);
         let data = node.as_ref().map(NodeData::bytes);
-        let value = data.as_deref().map(serde_json::from_slice::<T>);
+        let value = data.as_deref().map(decode::<T>);
         if let (Some(NodeData { stat, .. }), Some(Ok(_))) = (&node, &value) {
             tracing::info!(path = self.path.as_str(), version = stat.version, zxid = %stat.mzxid, "loaded a version of the configuration");
         }
@@ -46,7 +48,7 @@ impl Source {
                     server.expired_configs.lock().remove(&self.path);
                     None
                 }
-                Some(Err(error)) => Some(EnsembleProblem::InvalidConfig { path, cause: error.to_string() }),
+                Some(Err(error)) => Some(EnsembleProblem::InvalidConfig { path, cause: error.clone() }),
                 None if self.last_good.is_some() => Some(EnsembleProblem::DeletedConfig { path }),
                 None => None,
             };
@@ -66,6 +68,12 @@ impl Source {
     }
 
     pub(super) fn last_value<T: DeserializeOwned>(&self) -> Option<T> {
-        serde_json::from_slice(self.last_good.as_ref()?).ok()
+        decode(self.last_good.as_ref()?).ok()
     }
+}
+
+/// A panic of the application's `Deserialize` must not end the client's driver.
+fn decode<T: DeserializeOwned>(data: &[u8]) -> Result<T, String> {
+    catch_unwind(|| serde_json::from_slice(data).map_err(|error| error.to_string()))
+        .unwrap_or_else(|panic| Err(format!("decoding it has panicked: {:?}", panic_message(&*panic))))
 }

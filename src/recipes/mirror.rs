@@ -144,7 +144,8 @@ impl Mirror {
 }
 
 /// A `Stream` of the changes of a [`Mirror`] since it was opened. Each change is applied to the mirror before the stream
-/// reports it. While nobody polls the stream, it combines the changes of each node, so it never needs more memory than two copies.
+/// reports it, so a read of the mirror may already show later ones. While nobody polls the stream, it combines the changes of each node,
+/// so its memory is bounded.
 ///
 /// The stream ends with an error, usually because the session has ended. The mirror then keeps its last state. The watch is removed
 /// once both the stream and the mirror are dropped.

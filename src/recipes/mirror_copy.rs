@@ -18,8 +18,12 @@ pub enum MirrorChange {
     /// The node was deleted; the `NodeData` is its last cached state. A node that was created again is first reported as deleted.
     Deleted(ZnodePath, NodeData),
     /// The copy is [synced](super::Mirror::is_synced) again after the client was disconnected, or after events were lost.
+    /// That includes nodes that came and went while more than a thousand changes were waiting for a poll.
     Synced,
 }
+
+/// How many changes a stream keeps so that it can report nodes that came and went between two polls.
+const MAX_BATCH: usize = 1_000;
 
 /// The result of reading each path; `None` where no node exists.
 pub(super) type FoundNodes = BTreeMap<ZnodePath, Option<NodeData>>;
@@ -39,11 +43,11 @@ pub(super) struct MirrorCopy {
     pub(super) unreported: Option<Unreported>,
 }
 
-/// What a stream has yet to report. However long nobody polls it, this has one entry at most for each node that it has reported, and
-/// for each node of the copy.
+/// What a stream has yet to report. However long nobody polls it, this has [`MAX_BATCH`] entries at most, and one for each node of three
+/// copies.
 #[derive(Debug, Default)]
 pub(super) struct Unreported {
-    /// The changes of the last comparison.
+    /// The changes of the last comparisons.
     batch: VecDeque<MirrorChange>,
     /// The nodes that have changed since, as they were then.
     before: FoundNodes,
@@ -65,6 +69,16 @@ impl Pass {
 impl MirrorCopy {
     /// Updates the copy with the nodes in `found`.
     pub(super) fn update(&mut self, found: FoundNodes) {
+        if let Some(unreported) = &mut self.unreported
+            && found.iter().any(|(path, new)| new.is_none() && unreported.before.get(path) == Some(&None))
+        {
+            // The user may have read such a node from the copy, and must learn that it is gone.
+            if unreported.batch.len() < MAX_BATCH {
+                unreported.batch.extend(compare(std::mem::take(&mut unreported.before), &self.nodes));
+            } else {
+                unreported.has_synced = true;
+            }
+        }
         let nodes = Arc::make_mut(&mut self.nodes);
         for (path, new) in found {
             let exists = new.is_some();

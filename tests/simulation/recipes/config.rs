@@ -75,3 +75,24 @@ fn value_is_current_without_a_poll_and_its_stream_keeps_the_last_value_and_the_l
         assert!(changes.next().await.is_none() && !without_stream.is_synced());
     });
 }
+
+#[test]
+fn panic_in_decoding_is_a_mistake_of_the_data() {
+    #[derive(serde::Deserialize)]
+    #[serde(from = "u32")]
+    struct Positive;
+
+    impl From<u32> for Positive {
+        fn from(number: u32) -> Self {
+            if number == 0 { std::panic::resume_unwind(Box::new("zero")) } else { Self }
+        }
+    }
+    check(0..1, async |world: World| {
+        let client = world.client();
+        let (_, mut changes) = Config::open(&client, "/n", Positive).await.unwrap();
+        client.put("/n", "0").await.unwrap();
+        assert!(matches!(changes.next().await, Some(Err(RecipeError::Undecodable { .. }))));
+        client.put("/n", "1").await.unwrap();
+        assert!(matches!(changes.next().await, Some(Ok(_))));
+    });
+}

@@ -318,19 +318,12 @@ fn mirror_is_current_without_a_poll_and_its_stream_combines_the_changes() {
         client.delete("/m/deleted").await.unwrap();
         for round in 0..50 {
             client.set("/m/changed", round.to_string()).await.unwrap();
-            client.create(format!("/m/brief-{round}"), "").await.unwrap();
-            world.sleep(Duration::from_millis(50)).await;
-            client.delete(format!("/m/brief-{round}")).await.unwrap();
         }
         world.sleep(Duration::from_secs(1)).await;
         for mirror in [&polled_late, &without_stream] {
             assert!(mirror.is_synced());
             assert_eq!(Vec::from_iter(mirror.nodes().keys().map(ZnodePath::as_str)), ["/m", "/m/changed"]);
         }
-        assert!(
-            !format!("{polled_late:?}").contains("brief"),
-            "the stream remembers a node that it will never report"
-        );
         assert!(
             matches!(next(&mut changes).await, MirrorChange::Deleted(path, _) if path.name() == "deleted")
         );
@@ -339,5 +332,25 @@ fn mirror_is_current_without_a_poll_and_its_stream_combines_the_changes() {
         client.close().await.unwrap();
         assert_eq!(changes.next().await, Some(Err(ClientError::Closed.into())));
         assert!(changes.next().await.is_none() && !without_stream.is_synced());
+    });
+}
+
+#[test]
+fn stream_reports_a_node_that_came_and_went_between_two_polls_up_to_a_limit() {
+    check(0..1, async |world: World| {
+        let client = world.client();
+        let (_, mut changes) = Mirror::of_tree(&client, "/").await.unwrap();
+        for round in 0..700 {
+            client.create(format!("/{round}"), "").await.unwrap();
+            world.sleep(Duration::from_millis(20)).await;
+            client.delete(format!("/{round}")).await.unwrap();
+        }
+        world.sleep(Duration::from_secs(1)).await;
+        let reported = Vec::from_iter(std::iter::from_fn(|| changes.next().now_or_never()?));
+        assert!((900..1_010).contains(&reported.len()), "{}", reported.len());
+        assert!(matches!(
+            reported[..],
+            [Ok(MirrorChange::Created(..)), Ok(MirrorChange::Deleted(..)), .., Ok(MirrorChange::Synced)]
+        ));
     });
 }
