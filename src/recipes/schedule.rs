@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::retry_delay::{FIRST_DELAY, LONGEST_DELAY, SUSPICIOUS_ATTEMPTS};
+use super::retry_delay::{LONGEST_DELAY, delay_after};
 
 /// How far the ensemble's time may step back, as it can in a failover, before a due time is considered wrong. In milliseconds.
 const CLOCK_TOLERANCE: i64 = 60_000;
@@ -26,8 +26,9 @@ pub struct Schedule {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 struct Unfinished {
     attempts: u32,
-    /// When the last one began, in milliseconds since 1970.
-    began: i64,
+    /// When the next one may begin, in milliseconds since 1970. The term that finds the attempts sets it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    delayed_until: Option<i64>,
 }
 
 impl Schedule {
@@ -42,20 +43,24 @@ impl Schedule {
         Self { period, ..self }
     }
 
-    /// Returns the schedule during an attempt that began at `began`.
-    pub(super) fn during_run(self, began: i64) -> Self {
+    /// Returns the schedule during one more attempt.
+    pub(super) fn during_run(self) -> Self {
         let attempts = self.unfinished.map_or(0, |unfinished| unfinished.attempts).saturating_add(1);
-        Self { unfinished: Some(Unfinished { attempts, began }), ..self }
+        Self { unfinished: Some(Unfinished { attempts, delayed_until: None }), ..self }
     }
 
-    /// Returns how long the next attempt must still wait, because the last ones have ended with their sessions.
+    /// Returns the schedule with a delay that begins `now`, if the unfinished attempts need one and have none yet.
+    pub(super) fn delayed(self, now: i64) -> Option<Self> {
+        let Unfinished { attempts, delayed_until: None } = self.unfinished? else { return None };
+        let delayed_until = Some(now.saturating_add(delay_after(attempts)?.as_millis() as i64));
+        Some(Self { unfinished: Some(Unfinished { attempts, delayed_until }), ..self })
+    }
+
+    /// Returns the rest of the delay. One that is too long shows that the clocks were set back, and is over.
     pub(super) fn delay_left(self, now: i64) -> Option<Duration> {
-        let Unfinished { attempts, began } = self.unfinished?;
-        let delay =
-            FIRST_DELAY.saturating_mul(2_u32.saturating_pow(attempts.checked_sub(SUSPICIOUS_ATTEMPTS)?));
-        // The distance also limits the wait after the clocks were set back.
-        let left = delay.min(LONGEST_DELAY).saturating_sub(Duration::from_millis(now.abs_diff(began)));
-        (!left.is_zero()).then_some(left)
+        let left = self.unfinished?.delayed_until?.saturating_sub(now);
+        let is_plausible = (1..=LONGEST_DELAY.as_millis() as i64 + CLOCK_TOLERANCE).contains(&left);
+        is_plausible.then(|| Duration::from_millis(left.unsigned_abs()))
     }
 
     /// Returns the schedule after a run that began at `began`. That run stands for all due times until then.

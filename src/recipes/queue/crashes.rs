@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use super::super::RecipeError;
 use super::super::place::if_exists;
-use super::super::retry_delay::SUSPICIOUS_ATTEMPTS;
+use super::super::retry_delay::{SUSPICIOUS_ATTEMPTS, delay_after};
 use super::entry::Attempt;
 use super::item::Claim;
 use super::{Item, Queue};
@@ -27,11 +27,28 @@ pub(super) enum History {
     MaybeClaimed,
 }
 
+/// Where an item waits for its delay.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Waiting {
+    /// It is put back, so that the consumer is free for other items.
+    AtTheBack,
+    /// It stays claimed, because the consumer of a job or a shard keeps the order.
+    #[cfg_attr(
+        not(feature = "tokio-no-provider"),
+        expect(dead_code, reason = "only a service has such consumers")
+    )]
+    InPlace,
+}
+
 impl Claim {
     /// Counts the attempt if the item may have been claimed before. Returns `None` if it has put the item back instead.
-    pub(super) async fn begin(mut self, history: History) -> Result<Option<Item>, RecipeError> {
+    pub(super) async fn begin(
+        mut self,
+        history: History,
+        waiting: Waiting,
+    ) -> Result<Option<Item>, RecipeError> {
         if history == History::MaybeClaimed || self.entry.attempt == Attempt::Retry {
-            match Box::pin(self.count_or_delay(history)).await {
+            match Box::pin(self.count_or_delay(history, waiting)).await {
                 Ok(true) => return Ok(None),
                 // An ACL, a quota or a full disk must not stop the queue.
                 Ok(false) | Err(RecipeError::Client(ClientError::Refused(_)) | RecipeError::Removed(_)) => {}
@@ -41,8 +58,8 @@ impl Claim {
         Ok(Some(Item::new(self)))
     }
 
-    /// Returns whether the item was delayed.
-    async fn count_or_delay(&mut self, history: History) -> Result<bool, RecipeError> {
+    /// Returns whether the item was put back.
+    async fn count_or_delay(&mut self, history: History, waiting: Waiting) -> Result<bool, RecipeError> {
         let (queue, path) = (&self.queue, self.queue.count_of(self.stat.czxid));
         // This server has applied the claim, and with it all that the earlier consumers wrote.
         let found = if_exists(queue.client.get(&path).local().await)?;
@@ -50,29 +67,37 @@ impl Claim {
             None if history == History::Unclaimed => return Ok(false),
             None => (queue.client.multi(), 0),
             Some(node) => {
-                let crashes = node.text().ok().and_then(|text| text.parse().ok()).unwrap_or(0);
+                let crashes = node.text().ok().and_then(|text| text.parse::<u32>().ok()).unwrap_or(0);
                 (queue.client.multi().delete(&path, ExpectedVersion::Any), crashes)
             }
         };
-        if crashes < SUSPICIOUS_ATTEMPTS {
-            self.counter = Some(with_count(multi, &path, crashes + 1).own().await?);
+        let pause = delay_after(crashes);
+        if pause.is_none() || waiting == Waiting::InPlace {
+            if let Some(delay) = pause {
+                self.warn(delay, &self.path);
+                queue.client.clock().sleep(delay).await;
+            }
+            self.counter = Some(with_count(multi, &path, crashes.saturating_add(1)).own().await?);
             return Ok(false);
         }
         let delay = self.next_delay();
         let copy = self.put_back(delay).await?;
-        tracing::warn!(
-            item = self.path.as_str(),
-            ?delay,
-            retry_as = copy.path.as_str(),
-            "the last attempts at a queue item ended with their sessions, so it may be killing its process; it will be retried under a \
-             new name"
-        );
-        let status = queue.track();
-        status.lock().add_retry(self.path.name(), copy.path.name());
-        status.lock().failures.add(queue.client.clock().now().wall);
+        self.warn(delay, &copy.path);
         // One more crash delays the copy again.
         drop(with_count(multi, &queue.count_of(copy.stat.czxid), SUSPICIOUS_ATTEMPTS - 1).await);
         Ok(true)
+    }
+
+    fn warn(&self, delay: Duration, retry_as: &ZnodePath) {
+        tracing::warn!(
+            item = self.path.as_str(),
+            ?delay,
+            retry_as = retry_as.as_str(),
+            "the last attempts at a queue item ended with their sessions, so it may be killing its process; delaying it"
+        );
+        let status = self.queue.track();
+        status.lock().add_retry(self.path.name(), retry_as.name());
+        status.lock().failures.add(self.queue.client.clock().now().wall);
     }
 }
 

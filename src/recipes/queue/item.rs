@@ -19,7 +19,8 @@ use super::entry::{Attempt, Entry};
 /// In a handler of `SessionScope::consume`, the handler's result decides instead: `Ok` removes the item, and an error retries it later.
 ///
 /// An item whose attempts keep ending with their sessions, as when it kills its process, is put back with a delay that doubles from a
-/// second up to five minutes. It keeps its place after one crash, and often after two.
+/// second up to five minutes. It keeps its place after one crash, and often after two. With a consumer inside a job or
+/// a shard, it always does, and waits there.
 ///
 /// An item can be processed more than once, each time with a new fencing token. If you need an idempotency key, put it into the item's data.
 #[derive(Debug)]

@@ -153,3 +153,29 @@ fn item_keeps_its_name_through_drains_that_cut_it() {
         assert_eq!(app.client().children("/q/entries").await.unwrap().names, ["entry-100-0000000000".into()]);
     });
 }
+
+#[test]
+fn item_that_kills_the_consumer_of_a_job_waits_in_its_place() {
+    long_world(async |world: World| {
+        let attempts = Attempts::default();
+        let shared = Arc::clone(&attempts);
+        let set_up = move |session: SessionScope| {
+            let (attempts, inside) = (Arc::clone(&shared), session.clone());
+            session.lead(Leadership::new(session.client(), "/job").unwrap(), move |_| {
+                let (attempts, client) = (Arc::clone(&attempts), inside.client().clone());
+                inside.consume(Queue::new(&client, "/q").unwrap(), move |_| attempt(&attempts, &client));
+                ready(Ok(()))
+            });
+            ready(Ok(()))
+        };
+        let apps: [App; 3] = start(&world, set_up).await;
+        Queue::new(&apps[0].client(), "/q").unwrap().put("huge").await.unwrap();
+        let killed = kill_each_attempt(&world, &apps, &attempts, 1).await;
+        assert!((8..=13).contains(&killed), "{killed}");
+        until(&world, || apps[0].service.client().is_ok()).await;
+        assert_eq!(
+            apps[0].client().children("/q/entries").await.unwrap().names,
+            ["entry-100-0000000000".into()]
+        );
+    });
+}
