@@ -40,7 +40,7 @@ struct State {
 /// Ends its tenure when it is dropped.
 pub(super) struct TenureOwner(Tenure);
 
-/// A consumer or a periodic job that has not stopped yet. It stops between two items or runs.
+/// Work that stops by itself in a drain, and has not yet: a consumer, a periodic job, or a member of shards.
 pub(crate) struct Duty {
     _tokens: Vec<TaskTrackerToken>,
 }
@@ -138,7 +138,7 @@ impl Tenure {
     }
 
     pub(crate) fn duty(&self) -> Duty {
-        self.0.has_had_duty.cancel();
+        self.lineage().for_each(|state| state.has_had_duty.cancel());
         Duty { _tokens: self.lineage().map(|state| state.duties.token()).collect() }
     }
 
