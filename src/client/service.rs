@@ -1,5 +1,6 @@
 //! What a recipe may ask of the service that owns its session. It is defined below the recipes, because the service uses them.
 
+use std::fmt::Debug;
 use std::future::pending;
 
 use futures::FutureExt as _;
@@ -13,7 +14,7 @@ use super::Client;
 /// |---|---|
 /// | `Draining` | the readiness; candidates; consumers and periodic jobs after their items and runs, and then their terms |
 /// | `HandingOver` | shards, and the instances in registries |
-/// | `Refusing` | new requests |
+/// | `Refusing` | new requests, and the items of `Consumer::take` |
 ///
 /// All other work is aborted once the requests, items and runs in progress have finished, or have used up the drain's limit.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -30,13 +31,16 @@ pub(crate) enum Stage {
 /// The service that owns a session.
 pub(crate) trait Service: Send + Sync {
     /// Makes a drain wait for the runs of a periodic job, until the result is dropped.
-    fn track_runs(&self) -> RunPermit;
+    fn track_runs(&self) -> Permit;
+
+    /// Makes a drain wait for an item, until the result is dropped.
+    fn track_item(&self) -> Permit;
 
     /// Waits until the session has reached `stage`, or a later one.
     fn reached(&self, stage: Stage) -> BoxFuture<'_, ()>;
 }
 
-pub(crate) type RunPermit = Box<dyn Send + Sync>;
+pub(crate) type Permit = Box<dyn Debug + Send + Sync>;
 
 /// Keeps a drain waiting until it is dropped, with all its clones.
 #[cfg(feature = "tokio-no-provider")]
@@ -75,12 +79,17 @@ impl Client {
     }
 
     /// Calls [`Service::track_runs`].
-    pub(crate) fn track_runs(&self) -> Option<RunPermit> {
+    pub(crate) fn track_runs(&self) -> Option<Permit> {
         self.handle.service.get().map(|service| service.track_runs())
     }
 
-    pub(crate) fn is_draining(&self) -> bool {
-        self.service_reached(Stage::Draining).now_or_never().is_some()
+    /// Calls [`Service::track_item`].
+    pub(crate) fn track_item(&self) -> Option<Permit> {
+        self.handle.service.get().map(|service| service.track_item())
+    }
+
+    pub(crate) fn service_has_reached(&self, stage: Stage) -> bool {
+        self.service_reached(stage).now_or_never().is_some()
     }
 
     /// Calls [`Service::reached`]. Without a service, never returns.

@@ -1,5 +1,6 @@
 //! Reports the start and the end of a term, in the log and for the admin page.
 
+use crate::client::service::Stage;
 use crate::client::work::Tracked;
 use crate::client::work::report::{EndedTerm, JobState, JobStatus, TermStatus};
 use crate::client::{Client, SessionState};
@@ -68,7 +69,9 @@ impl<'a> TermLog<'a> {
         }
         match self.end {
             TermEnd::Dropped if std::thread::panicking() => "the job panicked",
-            TermEnd::Dropped | TermEnd::Resigned if self.client.is_draining() => "the replica shut down",
+            TermEnd::Dropped | TermEnd::Resigned if self.client.service_has_reached(Stage::Draining) => {
+                "the replica shut down"
+            }
             TermEnd::Dropped => "the application cancelled the job",
             TermEnd::Resigned => "the job's shard moved",
             TermEnd::Returned if self.candidate == Candidate::Job => "the job failed",

@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio_util::task::TaskTracker;
 
-use crate::client::service::{RunPermit, Service, Stage};
+use crate::client::service::{Permit, Service, Stage};
 
 #[derive(Debug)]
 pub(super) struct Progress {
@@ -57,8 +57,12 @@ impl Progress {
 }
 
 impl Service for Arc<Progress> {
-    fn track_runs(&self) -> RunPermit {
+    fn track_runs(&self) -> Permit {
         Box::new(self.runs.token())
+    }
+
+    fn track_item(&self) -> Permit {
+        Box::new(self.handlers.token())
     }
 
     fn reached(&self, stage: Stage) -> BoxFuture<'_, ()> {

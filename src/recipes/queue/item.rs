@@ -4,6 +4,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::FutureExt as _;
 
+use crate::client::service::Permit;
 use crate::client::{ClientError, Created, Multi, NodeData, OwnedNode};
 use crate::types::{AclEntry, CreateMode, ErrorCode, ExpectedVersion, Stat, Write, ZnodePath};
 
@@ -28,6 +29,8 @@ use super::entry::{Attempt, Entry};
 pub struct Item {
     pub(super) claim: Arc<Claim>,
     pub(super) completion: Completion,
+    /// Keeps the drain of a service waiting for an item from a `Consumer`.
+    pub(super) _permit: Option<Permit>,
 }
 
 /// An item's node, and the guard for it. A supervisor shares it with the handler, so that it outlives a handler that fails.
@@ -45,7 +48,7 @@ pub(super) struct Claim {
 
 impl Item {
     pub(super) fn new(claim: Claim) -> Self {
-        Self { claim: Arc::new(claim), completion: Completion::default() }
+        Self { claim: Arc::new(claim), completion: Completion::default(), _permit: None }
     }
 
     /// Returns the data of the item.

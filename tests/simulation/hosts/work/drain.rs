@@ -262,3 +262,31 @@ fn requests_are_refused_halfway_during_a_long_item_that_can_still_use_the_servic
         assert_eq!(*outcome.lock(), Some(true));
     });
 }
+
+#[test]
+fn drain_waits_for_the_item_of_a_loop_of_the_program_and_begins_none_that_it_would_cut() {
+    check(0..8, async |world: World| {
+        let counts = Arc::<Mutex<(u32, u32)>>::default();
+        let shared = Arc::clone(&counts);
+        let set_up = move |session: SessionScope| {
+            let (counts, queue) = (Arc::clone(&shared), Queue::new(session.client(), "/q").unwrap());
+            session.spawn(async move {
+                let mut consumer = queue.consumer();
+                loop {
+                    queue.put("").await?;
+                    let item = consumer.take().await?;
+                    counts.lock().0 += 1;
+                    sleep(seconds(1)).await;
+                    item.done().await?;
+                    counts.lock().1 += 1;
+                }
+            });
+            ready(Ok(()))
+        };
+        let [app] = start_with(&world, ServiceHandle::new, set_up).await;
+        until(&world, || counts.lock().0 == 2).await;
+        app.shut_down().await;
+        let (begun, done) = *counts.lock();
+        assert_eq!(begun, done);
+    });
+}
