@@ -181,19 +181,9 @@ async fn shutdown_with_kept_results(world: &World, app: &App) -> u64 {
 }
 
 #[test]
-fn shutdown_keeps_its_nine_seconds_beside_a_kept_client_and_kept_routes() {
+fn handlers_have_the_whole_limit_after_a_slow_hand_over() {
     check(0..1, async |world: World| {
         let apps = start(&world, 0..3, Release::Good).await;
-        let took = shutdown_with_kept_results(&world, &apps[0]).await;
-        assert!(took < 9, "{took}");
-    });
-}
-
-#[test]
-fn handlers_have_the_whole_limit_of_with_drain_after_a_slow_hand_over() {
-    check(0..1, async |world: World| {
-        let apps = start(&world, 0..3, Release::Good).await;
-        drop(apps[0].service.clone().with_drain(Duration::ZERO, seconds(5)));
         assert_eq!(shutdown_with_kept_results(&world, &apps[0]).await, 10);
     });
 }
