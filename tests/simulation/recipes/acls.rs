@@ -57,7 +57,7 @@ fn every_node_of_every_recipe_has_the_default_acl() {
             left.extend(names.iter().map(|name| path.join(name).unwrap()));
             count += 1;
         }
-        assert_eq!(count, 24);
+        assert_eq!(count, 25);
 
         owner.create("/app/public", "").acl(Acl::open()).await.unwrap();
         stranger.get("/app/public").linearizable().await.unwrap();

@@ -107,7 +107,7 @@ fn item_keeps_its_place_through_releases_foreign_claims_and_single_crashes() {
         for _ in 0..4 {
             for _ in 0..3 {
                 assert_eq!(consumer.take().await.unwrap().data(), "first");
-                client.sync().await.unwrap();
+                world.sleep(seconds(1)).await;
             }
             // kazoo and 0.1.9 only create the claim.
             for _ in 0..3 {
@@ -124,10 +124,10 @@ fn item_keeps_its_place_through_releases_foreign_claims_and_single_crashes() {
             let item = Queue::new(&process.client(), "/q").unwrap().consumer().take().await.unwrap();
             assert_eq!(item.data(), "first");
             process.expire_session().await;
-            client.sync().await.unwrap();
+            world.sleep(seconds(1)).await;
         }
         consumer.take().await.unwrap().done().await.unwrap();
-        client.sync().await.unwrap();
+        world.sleep(seconds(1)).await;
         assert_eq!(client.children("/q").await.unwrap().names.len(), 2);
     });
 }

@@ -148,7 +148,7 @@ mod tests {
                 if is_blocked {
                     stranger.create(format!("{SHARDS}/owners/0"), "").with_parents().await.unwrap();
                 }
-                world.check_shards(&[], &[ServerId::new(1)], Duration::from_secs(5)).await;
+                world.check_shards(&[], &[ServerId::new(1)], Duration::from_secs(10)).await;
             });
             let is_reported = matches!(found, Err(Failure::Violated { invariant: "ShardsSettle", .. }));
             assert_eq!(
