@@ -1,5 +1,7 @@
 //! The jobs, consumers and shards of a service: how they fail, and what their owner can see.
 
+#[path = "../../../../crates/sim/src/soak/replicas/combined.rs"]
+mod combined;
 mod consumers;
 mod crashes;
 mod delays;

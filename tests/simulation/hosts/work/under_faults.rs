@@ -1,4 +1,4 @@
-//! A service with a consumer and a periodic job, under random faults.
+//! Services with consumers, jobs and shards, under random faults.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -8,10 +8,11 @@ use parking_lot::Mutex;
 use quorate::recipes::{Item, Leadership, Queue, Run};
 use quorate::service::{BoxError, ServiceHandle, SessionScope, shutdown_signal};
 use quorate::transport::tcp::Security;
-use quorate::{Client, CreateMode, Server};
+use quorate::{Client, CreateMode, SeededRng, Server};
 use quorate_sim::World;
 use tokio::time::sleep;
 
+use super::combined::{Combined, Progress};
 use super::support::{check, seconds, until};
 
 const WORK: Duration = Duration::from_millis(200);
@@ -114,5 +115,50 @@ fn each_item_and_each_run_commits_its_result_once() {
         let books = shop.0.lock();
         assert_eq!(books.added.difference(&items).next(), None, "an item was lost");
         assert_eq!(books.begun_runs, runs);
+    });
+}
+
+#[test]
+fn recipes_combine_through_faults_a_wrong_clock_and_a_rollout() {
+    check(0..6, async |world: World| {
+        let (progress, violations) =
+            (Arc::<Mutex<Progress>>::default(), Arc::<Mutex<Vec<String>>>::default());
+        let replicas = ["app-0.app", "app-1.app", "app-2.app"].map(|name| {
+            let service = ServiceHandle::new();
+            let shared = (world.clone(), service.clone(), Arc::clone(&progress), Arc::clone(&violations));
+            let host = world.host(name, move |ip| {
+                let (world, service, progress, violations) = shared.clone();
+                let set_up = move |session: SessionScope| {
+                    let violations = Arc::clone(&violations);
+                    let report = move |what: &str| violations.lock().push(what.to_owned());
+                    std::future::ready(Combined::start(
+                        &session,
+                        SeededRng::seed_from_u64(
+                            world.seed() ^ (session.client().clock().now().wall.as_millis() as u64),
+                        ),
+                        Arc::clone(&progress),
+                        report,
+                    ))
+                };
+                let builder = Server::builder("data").address(format!("{ip}:7100")).seeds(["app:7100"]);
+                let builder = builder.secret([7; 32]).session_timeout(seconds(4));
+                async move { Ok::<_, BoxError>(service.run(builder, shutdown_signal()?, set_up).await?) }
+            });
+            (host, service)
+        });
+        let are_ready = || replicas.iter().all(|(_, service)| service.current().is_ok());
+        until(&world, are_ready).await;
+        let (wrong, _) = &replicas[(world.seed() % 3) as usize];
+        wrong.clock().jump_wall(if world.seed().is_multiple_of(2) { 3_600_000 } else { -3_600_000 });
+        world.explore(seconds(15)).await;
+        for (host, _) in &replicas {
+            until(&world, are_ready).await;
+            host.send_sigterm();
+            host.exited().await;
+            host.restart();
+        }
+        let before = *progress.lock();
+        until(&world, || progress.lock().exceeds_in_all_parts(before) || !violations.lock().is_empty()).await;
+        assert_eq!(*violations.lock(), [""; 0]);
     });
 }

@@ -136,6 +136,7 @@ const INVARIANTS = {
   RequestsSucceed: 'A rollout without faults must fail no request.',
   ShardsAreSaved: 'If all replicas stop together, each must have a quorum until it has saved its shards.',
   SessionFollowsHost: 'A host that hangs must lose its shared session, and one that works must get a new one.',
+  RecipesCombine: 'Each recipe must keep its promise beside the others: one holder for a path, a current copy, a sound state, one consumer in a job, and whole delays.',
   ScheduleIsKept: 'A periodic job must continue, repeat each incomplete run, and repeat no completed one.',
   DrainMovesWork: 'A stopping replica must finish its short runs, begin no new one, and leave its registry before it refuses requests.',
   ShardStateIsOwn: 'The state of a shard must be from the current period of ownership.',

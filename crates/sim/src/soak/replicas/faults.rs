@@ -35,6 +35,10 @@ async fn one_by_one(service: &Service) -> Infallible {
                 let duration = millis(rng.below(15_000));
                 service.hang(victim, duration);
                 world.sleep(duration).await;
+            } else if service.setup.extra == Some(Extra::SupervisedWork) && victim == 0 && rng.chance(1, 2) {
+                world.count_fault("clock_jump");
+                let jump = pick(&mut rng, [-20_000, 20_000]);
+                service.with(victim, |replica| replica.host.clock().jump_wall(jump));
             } else {
                 let duration = millis(rng.below(12_000) >> rng.below(4));
                 hit(service, &mut rng, victim, duration).await;

@@ -4,12 +4,13 @@
 //! happens, so each step must meet tight demands. In the others, random faults hit during the founding and the steps.
 //!
 //! In some worlds, each replica runs a *whole service* in a `ServiceHandle`, with shards, a job and requests. Every fifth
-//! seed adds [more work and a further step](setup::Extra), and two in five add [a consumer and a periodic job](supervised), and a
-//! [registry].
+//! seed adds [more work and a further step](setup::Extra), and two in five add [a consumer and a periodic job](supervised), a
+//! [registry], and [recipes that meet](combined).
 //!
 //! On request, a world has [remote workers](workers) instead, which must keep their locks.
 
 mod clients;
+mod combined;
 mod demands;
 mod draws;
 mod faults;

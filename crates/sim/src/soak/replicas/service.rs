@@ -12,6 +12,7 @@ use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
 use quorate::peer::Ensemble;
 use quorate::types::{ClusterId, ServerId, SessionId, Time, WallTime, Zxid};
 
+use super::combined::Progress;
 use super::foundings::Foundings;
 use super::replica::{Replica, ReplicaState};
 use super::setup::Setup;
@@ -43,6 +44,7 @@ pub(super) struct Parts {
     pub(super) seen: Arc<Mutex<Zxid>>,
     pub(super) ledger: WriteLedger,
     pub(super) items: QueueItems,
+    pub(super) combined: Arc<Mutex<Progress>>,
     state: Mutex<State>,
 }
 
@@ -97,6 +99,7 @@ impl Service {
             seen: Arc::default(),
             ledger: WriteLedger::new(world),
             items: QueueItems::default(),
+            combined: Arc::default(),
             state,
         }))
     }

@@ -1,9 +1,12 @@
 //! A whole service's periodic job, which fills a queue, and its supervised consumers. Both fail at times.
 
+use std::sync::Arc;
+
 use quorate::client::Multi;
 use quorate::recipes::{Item, Leadership, Queue, Run};
 use quorate::service::{BoxError, SessionScope};
 
+use super::combined::Combined;
 use super::draws::{seconds, up_to};
 use super::service::{RunStage, Service, State};
 use crate::CoveragePoint;
@@ -18,12 +21,15 @@ pub(super) fn start(service: &Service, index: usize, session: &SessionScope) -> 
     session.lead(Leadership::new(session.client(), "/periodic")?, move |term| {
         term.every(seconds(2), work.clone())
     });
-    Ok(())
+    let own = service.clone();
+    let report = move |what: &str| violated(&own, "RecipesCombine", what);
+    Combined::start(session, service.world.fork_rng(), Arc::clone(&service.combined), report)
 }
 
-/// Demands that a further run becomes due, and that the items in the queue get done.
+/// Demands that a further run becomes due, that the items in the queue get done, and that the combined work continues.
 pub(super) async fn demand_progress(service: &Service) {
     let last_due = |state: &State| state.last_run.map(|(due, _)| due);
+    let combined = *service.combined.lock();
     let (before, items) = (last_due(&service.lock()), service.items.waiting());
     if !service.within(seconds(90), |state| last_due(state) > before).await {
         violated(service, "ScheduleIsKept", "the periodic job has stopped");
@@ -31,6 +37,10 @@ pub(super) async fn demand_progress(service: &Service) {
     let are_done = |_: &State| service.items.waiting().iter().all(|item| !items.contains(item));
     if !service.within(seconds(330), are_done).await {
         violated(service, "QueueItems", &format!("one of the items {items:?} is lost or stuck"));
+    }
+    if !service.within(seconds(330), |_| service.combined.lock().exceeds_in_all_parts(combined)).await {
+        let what = format!("a part has stopped: {combined:?} became {:?}", service.combined.lock());
+        violated(service, "RecipesCombine", &what);
     }
 }
 
