@@ -10,6 +10,9 @@ new=target/debug
 echo '== the binary, with a remote worker of each release =='
 python3 tests/interop/upgrade.py --old "$old/quorate" --new $new/quorate --with-lock "$old/with_lock" $new/examples/with_lock
 
+echo '== locks, elections and queues that are shared with the last release, Curator and kazoo =='
+"${PYTHON:-python3}" tests/interop/shared_paths.py $new/quorate --old "$old/contender" --new $new/contender
+
 for kind in members custom seeds; do
     echo "== embedded servers with a machine: $kind =="
     python3 tests/interop/upgrade_embedded.py --old "$old/writing_server" --new $new/writing_server --kind $kind

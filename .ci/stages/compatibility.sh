@@ -11,6 +11,10 @@ stage_upgrade() {
     need_programs
     need_tool probe
     need_tool writing_server
+    need_tool contender
+    need_python
+    need_debian_program javac default-jdk-headless
+    need_debian_program /usr/share/java/curator-recipes.jar libcurator-recipes-java
     need_debian_program ip iproute2
-    step scripts/upgrade.sh
+    step env PYTHON="$python" scripts/upgrade.sh
 }

@@ -1,17 +1,33 @@
 import java.io.BufferedReader;
 import java.io.InputStreamReader;
+import java.util.concurrent.Semaphore;
 import java.util.concurrent.TimeUnit;
+import org.apache.curator.framework.CuratorFramework;
 import org.apache.curator.framework.CuratorFrameworkFactory;
+import org.apache.curator.framework.recipes.leader.LeaderSelector;
+import org.apache.curator.framework.recipes.leader.LeaderSelectorListenerAdapter;
 import org.apache.curator.framework.recipes.locks.InterProcessMutex;
+import org.apache.curator.framework.recipes.locks.InterProcessReadWriteLock;
 import org.apache.curator.retry.RetryForever;
 
-/** Uses Curator's lock for shared_lock.py. Each line of the input is a command, and is answered with {@code true} or {@code false}. */
+/**
+ * Uses one of Curator's recipes for shared_lock.py and shared_paths.py: {@code SERVERS PATH [lock|read|write|lead]}. Each line of the
+ * input is a command, and is answered with {@code true} or {@code false}.
+ */
 public class CuratorLock {
     public static void main(String[] arguments) throws Exception {
         var client = CuratorFrameworkFactory.newClient(arguments[0], new RetryForever(100));
         client.start();
-        var lock = new InterProcessMutex(client, arguments[1]);
+        var recipe = arguments.length > 2 ? arguments[2] : "lock";
         var commands = new BufferedReader(new InputStreamReader(System.in));
+        if (recipe.equals("lead")) {
+            lead(client, arguments[1], commands);
+        }
+        InterProcessMutex lock = switch (recipe) {
+            case "read" -> new InterProcessReadWriteLock(client, arguments[1]).readLock();
+            case "write" -> new InterProcessReadWriteLock(client, arguments[1]).writeLock();
+            default -> new InterProcessMutex(client, arguments[1]);
+        };
         for (var command = commands.readLine(); command != null; command = commands.readLine()) {
             switch (command) {
                 case "acquire" -> lock.acquire();
@@ -25,5 +41,23 @@ public class CuratorLock {
             System.out.println(true);
         }
         client.close();
+    }
+
+    /** The commands are {@code acquire} and {@code release}, in turn. */
+    static void lead(CuratorFramework client, String path, BufferedReader commands) throws Exception {
+        while (commands.readLine() != null) {
+            var ended = new Semaphore(0);
+            var selector = new LeaderSelector(client, path, new LeaderSelectorListenerAdapter() {
+                @Override
+                public void takeLeadership(CuratorFramework leader) throws Exception {
+                    System.out.println(true);
+                    commands.readLine();
+                    ended.release();
+                }
+            });
+            selector.start();
+            ended.acquire();
+            System.out.println(true);
+        }
     }
 }
