@@ -105,6 +105,7 @@ stage_services() {
     need_tool busy_service
     system_tests busy_hosts
     need_debian_program haproxy haproxy
+    need_tool steady_service
     system_tests rollout
     system_tests forwarding
     need_tool tls_service
