@@ -5,7 +5,7 @@ use quorate_zookeeper::DigestAlgorithm;
 use super::login::check_digest;
 use super::settings::Settings;
 use super::stores::{self, ClientAuth, ClientTlsSettings, Secret};
-use super::{Clients, HostPort, Listen, Problem, ServerSettings};
+use super::{HostPort, Problem};
 
 /// Where the admin server listens, and how it is protected.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -16,24 +16,6 @@ pub(crate) struct AdminSettings {
     pub(crate) forces_https: bool,
     /// The digests of those who may log in. If there are none, nobody has to.
     pub(crate) users: Vec<Secret>,
-}
-
-impl ServerSettings {
-    /// Returns whether the admin server may show nodes to a caller without the key. That caller must have authenticated, or be able to
-    /// read the nodes at one of the ports in `clients` anyway.
-    pub(crate) fn admin_shows_nodes(&self, clients: &Clients) -> bool {
-        let Some(address) = &self.admin.address else { return false };
-        if self.admin.needs_certificate() || !self.admin.users.is_empty() {
-            return true;
-        }
-        let secure = match &self.tls.clients {
-            Some(tls) if tls.client_auth != ClientAuth::Need => clients.secure.as_ref(),
-            _ => None,
-        };
-        let is_as_reachable =
-            |port: &Listen| address.is_loopback() || port.only_host().is_none_or(|host| host == address.host);
-        self.login.required_schemes.is_empty() && clients.plain.iter().chain(secure).any(is_as_reachable)
-    }
 }
 
 impl AdminSettings {

@@ -10,6 +10,14 @@ use std::sync::Arc;
 use super::script::{self, Command, Part};
 use super::{Place, Problem, Secret};
 
+/// A flag that keeps the server from starting.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct JavaRestriction {
+    /// If the flag names a security file, it restricts nothing unless that file disables algorithms.
+    pub(crate) security_file: Option<PathBuf>,
+    pub(crate) problem: Problem,
+}
+
 /// The variables that the JVM and `zkServer.sh` use. A later one overrides an earlier one.
 const VARIABLES: [&str; 5] =
     ["JAVA_TOOL_OPTIONS", "JDK_JAVA_OPTIONS", "SERVER_JVMFLAGS", "JVMFLAGS", "_JAVA_OPTIONS"];

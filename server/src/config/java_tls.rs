@@ -2,9 +2,7 @@
 //!
 //! Only the server and `quorate check` refuse them, so that the other commands work in a shell that has such flags.
 
-use std::path::PathBuf;
-
-use super::java::{JavaFlags, java_file};
+use super::java::{JavaFlags, JavaRestriction, java_file};
 use super::properties::parse_flag;
 use super::{ClientAuth, Problem, Properties, ServerSettings};
 
@@ -15,14 +13,6 @@ const SECURITY_FILE: &str = "java.security.properties";
 
 /// The keys of a security file that restrict TLS.
 const DISABLING_KEYS: [&str; 2] = ["jdk.tls.disabledAlgorithms", "jdk.certpath.disabledAlgorithms"];
-
-/// A flag that keeps the server from starting.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct JavaRestriction {
-    /// If the flag names a security file, it restricts nothing unless that file [disables algorithms](disables_algorithms).
-    pub(crate) security_file: Option<PathBuf>,
-    pub(crate) problem: Problem,
-}
 
 /// Returns the flags that would restrict a port of this server, and that `settings` does not repeat.
 pub(super) fn restrictions(settings: &ServerSettings, java: &JavaFlags) -> Vec<JavaRestriction> {

@@ -10,9 +10,9 @@ use quorate_zookeeper::words::WordSet;
 
 use super::admin::AdminSettings;
 use super::client_port::{ClientPort, Listen};
-use super::java_tls::JavaRestriction;
+use super::java::JavaRestriction;
 use super::login::LoginSettings;
-use super::stores::{ClientTlsSettings, Stores};
+use super::stores::{ClientAuth, ClientTlsSettings, Stores};
 
 /// All that a `zoo.cfg` and its Java properties configure, by subject.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -215,4 +215,22 @@ pub struct BackupSettings {
     pub interval: Duration,
     /// `backup.retainCount`: how many backups of this server are kept.
     pub kept: usize,
+}
+
+impl ServerSettings {
+    /// Returns whether the admin server may show nodes to a caller without the key. That caller must have authenticated, or be able to
+    /// read the nodes at one of the ports in `clients` anyway.
+    pub(crate) fn admin_shows_nodes(&self, clients: &Clients) -> bool {
+        let Some(address) = &self.admin.address else { return false };
+        if self.admin.needs_certificate() || !self.admin.users.is_empty() {
+            return true;
+        }
+        let secure = match &self.tls.clients {
+            Some(tls) if tls.client_auth != ClientAuth::Need => clients.secure.as_ref(),
+            _ => None,
+        };
+        let is_as_reachable =
+            |port: &Listen| address.is_loopback() || port.only_host().is_none_or(|host| host == address.host);
+        self.login.required_schemes.is_empty() && clients.plain.iter().chain(secure).any(is_as_reachable)
+    }
 }

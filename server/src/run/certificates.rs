@@ -17,7 +17,7 @@ use super::trust_check::{TrustCheck, Verdict};
 use crate::config::{ClientTlsSettings, Stores};
 use crate::error::RunError;
 use crate::input::{self, MAX_STORE_LEN};
-use crate::security::login::Keytab;
+use crate::security::keytab::Keytab;
 use crate::security::stores::Pem;
 
 /// How often the files are compared with what was read. Their times would miss a swapped link, as Kubernetes makes one.

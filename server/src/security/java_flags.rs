@@ -3,7 +3,8 @@
 use std::io;
 use std::path::Path;
 
-use crate::config::java_tls::{JavaRestriction, disables_algorithms};
+use crate::config::java::JavaRestriction;
+use crate::config::java_tls::disables_algorithms;
 use crate::config::{InvalidConfig, ServerSettings};
 use crate::error::RunError;
 use crate::input::read_properties;

@@ -4,8 +4,8 @@ use std::path::Path;
 
 use quorate_zookeeper::{Access, Kerberos};
 
+use super::keytab::Keytab;
 use super::krb5;
-use super::login::Keytab;
 use crate::config::auth_to_local::Rules;
 use crate::config::{LoginSettings, printable};
 use crate::error::RunError;

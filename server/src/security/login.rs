@@ -1,11 +1,12 @@
 //! Turns the settings for log-ins, and their JAAS file, into the rules of the client ports.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use quorate_zookeeper::Access;
 
 #[cfg(feature = "kerberos")]
 use super::kerberos::add as with_kerberos;
+use super::keytab::Keytab;
 use crate::config::jaas::{self, Options, Property};
 use crate::config::{JAAS, LoginSettings, Properties};
 use crate::error::RunError;
@@ -30,13 +31,6 @@ pub(crate) struct Logins {
     /// The number of users with a password.
     pub(crate) users: usize,
     pub(crate) keytab: Option<Keytab>,
-}
-
-/// The keytab of a server.
-pub(crate) struct Keytab {
-    pub(crate) file: PathBuf,
-    /// Reads the file again. On error, the old keys stay in use.
-    pub(crate) reload: Box<dyn Fn() -> Result<(), RunError> + Send>,
 }
 
 pub(crate) fn read(settings: &LoginSettings, mut warn: impl FnMut(String)) -> Result<Logins, RunError> {

@@ -5,6 +5,7 @@ pub(crate) mod java_flags;
 mod jks;
 #[cfg(feature = "kerberos")]
 mod kerberos;
+pub(crate) mod keytab;
 #[cfg(feature = "kerberos")]
 mod krb5;
 pub(crate) mod login;
