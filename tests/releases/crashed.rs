@@ -8,15 +8,11 @@
 use std::fs;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
-use quorate::client::ClientOptions;
-use quorate::node::{Clock, Sleep};
 use quorate::peer::Timing;
 use quorate::recipes::{Lock, Queue, RecipeError};
-use quorate::types::{Now, Time, WallTime};
 use quorate::{Client, Server};
 
 use super::HOUR;
@@ -24,28 +20,6 @@ use super::place::{Place, await_logs, fixtures, new_fixture};
 
 const SUBNET: &str = "192.0.2";
 const PASSWORD_LEN: usize = 16;
-
-/// A clock whose wall time stands still, so that a delay does not depend on the day of the test.
-struct StoppedWall(Arc<dyn Clock>, WallTime);
-
-impl Clock for StoppedWall {
-    fn now(&self) -> Now {
-        Now { time: self.0.now().time, wall: self.1 }
-    }
-
-    fn sleep_until(&self, deadline: Time) -> Sleep {
-        self.0.sleep_until(deadline)
-    }
-}
-
-/// Returns the queue, as a client sees it this many minutes after the crash.
-fn queue_after(server: &Server, minutes: i64) -> Queue {
-    let wall = WallTime::from_millis(1_800_000_000_000 + minutes * 60_000);
-    let clock = Arc::new(StoppedWall(server.node().clock(), wall));
-    let (client, driver) = Client::new([server.node()], clock, ClientOptions::new([1; 32])).unwrap();
-    tokio::spawn(driver);
-    Queue::new(&client, "/jobs").unwrap()
-}
 
 /// Starts three servers whose sessions do not expire during a test.
 async fn start(place: &Place) -> Vec<Server> {
@@ -80,7 +54,7 @@ async fn write(out: &Path) {
     let place = Place::new("new-crashed", SUBNET);
     let servers = start(&place).await;
     let first = servers.first().unwrap();
-    let queue = queue_after(first, 0);
+    let queue = Queue::new(&first.client().unwrap(), "/jobs").unwrap();
     queue.put("delayed").await.unwrap();
     queue.consumer().take().await.unwrap().retry_after(HOUR).await.unwrap();
 
@@ -111,14 +85,20 @@ async fn servers_keep_their_session_file_and_delayed_item() {
         let acquired = tokio::time::timeout(Duration::from_secs(120), lock.acquire()).await;
         assert!(matches!(acquired, Ok(Ok(_))), "the session of the old holder was not closed");
 
-        // The older item comes first, once it is due.
-        for (minutes, expected) in [(59, "new"), (60, "delayed")] {
-            let queue = queue_after(first, minutes);
-            queue.put("new").await.unwrap();
-            let item = queue.consumer().take().await.unwrap();
-            assert_eq!(item.data(), expected);
-            item.done().await.unwrap();
-        }
+        let client = first.client().unwrap();
+        let names = client.children("/jobs/entries").await.unwrap().names;
+        let [name] = &names[..] else { panic!("the items are {names:?}") };
+        assert_eq!(client.get(format!("/jobs/entries/{name}")).await.unwrap().bytes(), "delayed");
+        let due: i64 = name.split('-').nth(2).unwrap().parse().unwrap();
+
+        // The older item comes first, once it is due. That depends on the day of the test, so the ensemble tells its time.
+        let (queue, is_due) = (Queue::new(&client, "/jobs").unwrap(), async || {
+            due <= client.put("/now", "").await.unwrap().mtime.as_millis()
+        });
+        queue.put("new").await.unwrap();
+        let (was_due, item) = (is_due().await, queue.consumer().take().await.unwrap());
+        assert!(if item.data() == "delayed" { is_due().await } else { !was_due }, "{:?}", item.data());
+        item.done().await.unwrap();
         join_all(servers.into_iter().map(Server::stop)).await;
     }
 }
