@@ -33,10 +33,6 @@ pub(crate) enum Waiting {
     /// It is put back, so that the consumer is free for other items.
     AtTheBack,
     /// It stays claimed, because the consumer of a job or a shard keeps the order.
-    #[cfg_attr(
-        not(feature = "tokio-no-provider"),
-        expect(dead_code, reason = "only a service has such consumers")
-    )]
     InPlace,
 }
 
