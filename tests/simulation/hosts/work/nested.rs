@@ -129,7 +129,7 @@ fn consumer_of_a_shard_moves_with_it_between_two_items_also_from_a_nested_job() 
             };
             let apps: [App; 3] = start(&world, set_up).await;
             fill(&apps[0], 80).await;
-            // Each deletion moves the shard away, and it may return later.
+            // Each deletion reassigns the shard, which may return later.
             for _ in 0..4 {
                 world.sleep(seconds(1)).await;
                 let client = apps[0].client();
