@@ -226,7 +226,7 @@ impl RemoteClients {
         count: impl FnMut(u64, u64),
     ) -> Result<(), ServeError> {
         let deadline = Instant::now() + HANDSHAKE_TIMEOUT;
-        let greeted = timeout_at(deadline, receive_greeting(&mut stream)).await;
+        let greeted = timeout_at(deadline, receive_greeting(&mut stream, self.node.limits().data_len)).await;
         if let Ok(Err(ServeError::Refused(reason))) = &greeted
             && self.is_warning_due()
         {

@@ -383,14 +383,18 @@ impl Replica {
             }
             Request::Write { write, .. } => {
                 counters.writes += 1;
+                let executed = reference.executed_alternative(write, &conditions, reply)?;
+                let (write, conditions) =
+                    executed.as_ref().map_or((write, &conditions), |(write, conditions)| (write, conditions));
                 let plain =
-                    (!conditions.is_empty()).then(|| reference.without_puts(write, &conditions, reply));
+                    (!conditions.is_empty()).then(|| reference.without_puts(write, conditions, reply));
                 let write = plain.as_ref().unwrap_or(write);
                 check_write(caller.session, write, reply, reference)?;
-                if !is_server_refusal && !reference.check_condition(write, &conditions, reply.zxid)? {
+                if !is_server_refusal && !reference.check_condition(write, conditions, reply.zxid)? {
                     reference.check_outcome(caller.session, &caller.identities, added, write, reply.zxid)?;
                 }
                 if reply.result.is_ok() {
+                    reference.check_bounds(write, conditions, reply.zxid)?;
                     reference.check_permission(&caller.identities, write, reply.zxid)?;
                 }
                 self.advance(server, reply.zxid, reference, cluster)?;

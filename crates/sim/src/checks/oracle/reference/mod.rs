@@ -1,6 +1,7 @@
 //! Replays the committed transactions in a simple reference implementation. Every reply and every watch event is compared
 //! with that implementation. Checks the invariants of the committed history itself, too.
 
+mod alternatives;
 mod entries;
 mod outcome;
 mod permission;

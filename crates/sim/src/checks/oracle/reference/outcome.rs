@@ -58,6 +58,11 @@ impl ReferenceHistory {
             {
                 ErrorCode::BadArguments
             }
+            (Some(node), Some(Condition::AtMostChildren(count)))
+                if node.stat.num_children.unsigned_abs() > count =>
+            {
+                ErrorCode::NotEmpty
+            }
             (Some(_), Some(Condition::Absent)) => ErrorCode::NodeExists,
             _ => return Ok(false),
         };
@@ -130,7 +135,13 @@ impl ReferenceHistory {
         }
     }
 
-    fn has_reason(&self, identities: &[Identity], write: &Write, code: ErrorCode, before: Zxid) -> bool {
+    pub(super) fn has_reason(
+        &self,
+        identities: &[Identity],
+        write: &Write,
+        code: ErrorCode,
+        before: Zxid,
+    ) -> bool {
         let at = |path: &str| self.tree.at(path, before);
         let (path, parent) = (path_of(write), parent_of(path_of(write)));
         let node = at(path);
@@ -193,7 +204,7 @@ fn is_protected(path: &str) -> bool {
 }
 
 /// Returns the path of a write. A multi has none.
-fn path_of(write: &Write) -> &str {
+pub(super) fn path_of(write: &Write) -> &str {
     match write {
         Write::Create { path, .. }
         | Write::Delete { path, .. }
