@@ -224,9 +224,9 @@ impl Shared {
     pub(super) fn set_valid_until(&self, valid_until: Option<Time>) {
         let mut inner = self.inner.lock();
         let before = std::mem::replace(&mut inner.valid_until, valid_until);
-        let (state, listeners) = (inner.state, inner.listeners.clone());
-        drop(inner);
         if valid_until < before {
+            let (state, listeners) = (inner.state, inner.listeners.clone());
+            drop(inner);
             // Wakes the tasks that wait for the end of the session.
             let waiting = listeners.iter().filter(|listener| listener.follows_validity);
             waiting.for_each(|listener| listener.mailbox.push(state, |latest| latest));
@@ -249,7 +249,12 @@ impl Shared {
             mailbox.push(inner.state, |latest| latest);
             mailbox.close();
         } else {
-            inner.listeners.retain(|listener| !listener.mailbox.is_orphaned());
+            // A sweep leaves room for as many listeners again, so each costs a constant time.
+            if inner.listeners.len() == inner.listeners.capacity() {
+                inner.listeners.retain(|listener| !listener.mailbox.is_orphaned());
+                let len = inner.listeners.len();
+                inner.listeners.reserve(len);
+            }
             inner.listeners.push(StateListener { mailbox: mailbox.clone(), follows_validity });
         }
         SessionStates { mailbox }
