@@ -179,7 +179,7 @@ impl Scope {
     /// Registers a watch and then reads all nodes. So no change is missed: the read sees it, or the watch reports it,
     /// or both.
     async fn watch_and_read(&self) -> Result<(LatestEvents, BTreeMap<ZnodePath, NodeData>), ClientError> {
-        let watch = self.client.watch(&self.root);
+        let watch = self.client.watch(&self.root).for_cache();
         let watch = if self.levels == 0 { watch } else { watch.recursive() }.await?;
         let mut events = LatestEvents { watch, latest: BTreeMap::new(), has_gap: false };
         let nodes =
