@@ -1,10 +1,10 @@
-use std::collections::BTreeSet;
+use futures::future::try_join3;
 
-use crate::client::{Client, NodeData, ParentKind};
-use crate::types::{ErrorCode, PathError, ZnodePath};
+use crate::client::{Client, ClientError, NodeData, ParentKind};
+use crate::types::{ErrorCode, PathError, Read, ReadResult, ZnodePath, Zxid};
 
 use super::RecipeError;
-use super::place::{MEMBER, Place, if_exists, names, sorted, wait_until_deleted};
+use super::place::{MEMBER, Place, if_exists, names, sequence, sorted, wait_until_deleted};
 use super::recheck::changed;
 
 /// A barrier for a group of clients that start and finish something together.
@@ -54,21 +54,35 @@ impl DoubleBarrier {
     pub async fn enter(&self) -> Result<BarrierMember, RecipeError> {
         let Self { client, path, count } = self;
         let place = Place::join(client, path, MEMBER, "").await?;
+        let removed = || RecipeError::Removed(place.path().clone());
+        let (_, own) = sequence(place.path().name()).ok_or_else(removed)?;
         loop {
-            // Read and watch the barrier's node before listing its children. If a group enters between the two reads,
-            // the watch reports it.
-            let removed = || RecipeError::Removed(place.path().clone());
-            let node = if_exists(client.get(path).watch().await)?.ok_or_else(removed)?;
+            // The barrier's node is read and watched first. If a group enters before the other reads, the watch reports it.
+            let (node, exists) =
+                (client.get(path).watch().into_future(), client.exists(place.path()).into_future());
+            let (node, _, first) = if_exists(try_join3(node, exists, self.first_members()).await)?
+                .filter(|(_, exists, _)| exists.is_some())
+                .ok_or_else(removed)?;
             let last_entered = self.last_entered(&node.value)?;
+            if let Some(last) = last_entered.filter(|last| own <= *last) {
+                return Ok(BarrierMember {
+                    place,
+                    barrier: self.clone(),
+                    created: node.value.stat.czxid,
+                    last,
+                });
+            }
+            // Only a member with enough numbers before its own can complete a group, so the others need not list it.
+            let lowest =
+                first.members.first().map(|(number, _)| *number).max(last_entered.map(|last| last + 1));
+            if own.saturating_sub(lowest.unwrap_or(0)) + 1 < *count as u64 {
+                changed(client, node.watch).await?;
+                continue;
+            }
             let names = names(client, path).await?;
             let members = sorted(&names, MEMBER);
-            let own = members.iter().find(|(_, name)| *name == place.path().name()).ok_or_else(removed)?;
-            let entered = members.partition_point(|(number, _)| Some(*number) <= last_entered);
-            let (inside, waiting) = members.split_at(entered);
-            if Some(own.0) <= last_entered {
-                let group = inside.iter().map(|(_, name)| Box::from(*name)).collect();
-                return Ok(BarrierMember { place, barrier: self.clone(), group });
-            }
+            let (inside, waiting) =
+                members.split_at(members.partition_point(|(number, _)| Some(*number) <= last_entered));
             match (waiting.get(count.saturating_sub(1)), inside.last()) {
                 // Too few members are waiting. The member that completes the group will write the barrier's node, which
                 // fires this watch.
@@ -92,6 +106,22 @@ impl DoubleBarrier {
         }
     }
 
+    async fn first_members(&self) -> Result<FirstMembers, ClientError> {
+        let (mut first, mut after) = (FirstMembers::default(), None);
+        while let Some(ReadResult::ChildrenPage { names, next, stat }) = if_exists(
+            self.client.read(Read::ChildrenPage { path: (&self.path).into(), after, limit: 2 }).await,
+        )? {
+            first.members.extend(
+                sorted(&names, MEMBER).into_iter().map(|(number, name)| (number, self.path.child(name))),
+            );
+            (first.barrier_created, after) = (stat.czxid, next);
+            if first.members.len() >= 2 || after.is_none() {
+                break;
+            }
+        }
+        Ok(first)
+    }
+
     /// Returns the sequence number of the last member that has entered. The number is stored in the barrier's node.
     ///
     /// This number only grows, and members that arrive later have larger sequence numbers. So the stored number need not be reset
@@ -106,14 +136,23 @@ impl DoubleBarrier {
     }
 }
 
+/// The two oldest members of a barrier, with their sequence numbers.
+#[derive(Default)]
+struct FirstMembers {
+    members: Vec<(u64, ZnodePath)>,
+    barrier_created: Zxid,
+}
+
 /// A member of a group that has entered a [`DoubleBarrier`]. Dropping it leaves the barrier without waiting for the others.
 #[derive(Debug)]
 #[must_use = "dropping the member leaves the barrier"]
 pub struct BarrierMember {
     place: Place,
     barrier: DoubleBarrier,
-    /// The names of the members that have not left, in the order of their arrival.
-    group: Vec<Box<str>>,
+    /// The transaction that created the barrier's node. In a later node, the numbers start again.
+    created: Zxid,
+    /// The sequence number of the group's last member.
+    last: u64,
 }
 
 impl BarrierMember {
@@ -123,21 +162,24 @@ impl BarrierMember {
     ///
     /// Returns an error if the session ends, or if the servers refuse a request.
     pub async fn leave(self) -> Result<(), RecipeError> {
-        let Self { place, barrier: DoubleBarrier { client, path, .. }, mut group } = self;
-        let own = Box::from(place.path().name());
+        let Self { place, barrier, created, last } = self;
+        let own = place.path().clone();
         let mut place = Some(place);
         loop {
-            let names = BTreeSet::from_iter(names(&client, &path).await?);
-            group.retain(|member| names.contains(member));
-            let (first, last) = (group.first(), group.last());
+            let FirstMembers { members, barrier_created } = barrier.first_members().await?;
+            let mut group = members
+                .iter()
+                .filter(|(number, _)| barrier_created == created && *number <= last)
+                .map(|(_, path)| path);
+            let (first, second) = (group.next(), group.next());
             // The first member stays until the others have left. The others all wait for the first member's node. The
             // first member waits for their nodes, one at a time.
-            let stays = first == Some(&own) && last != first;
+            let stays = first == Some(&own) && second.is_some();
             if let Some(place) = place.take_if(|_| !stays) {
                 place.leave().await?;
             }
-            match if stays { last } else { first } {
-                Some(next) if *next != own => wait_until_deleted(&client, &path.join(next)?).await?,
+            match if stays { second } else { first } {
+                Some(next) if *next != own => wait_until_deleted(&barrier.client, next).await?,
                 _ => return Ok(()),
             }
         }
