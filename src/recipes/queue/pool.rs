@@ -42,7 +42,7 @@ impl Pools {
         let mut pools = self.0.lock();
         let pools = pools.entry(queue.path.clone()).or_default();
         let known =
-            pools.iter().filter_map(Weak::upgrade).find(|pool| pool.queue.client.writes_like(&queue.client));
+            pools.iter().filter_map(Weak::upgrade).find(|pool| pool.queue.client.calls_like(&queue.client));
         if let Some(pool) = known {
             return (pool, None);
         }
