@@ -50,8 +50,10 @@ pub enum ErrorCode {
     /// The node already exists.
     #[error("the node already exists")]
     NodeExists = -110,
-    /// The node has children.
-    #[error("the node has children; delete them first, or the whole subtree")]
+    /// The node has children. Or a transaction adds an item to a queue that has reached its bound.
+    #[error(
+        "the node has children, so delete them first, or the whole subtree; or a queue has reached its bound"
+    )]
     NotEmpty = -111,
     /// The session has ended, and its ephemeral nodes were deleted.
     #[error("the session has ended; open a new one")]

@@ -21,7 +21,7 @@ async fn add(client: &Client) {
 }
 
 async fn put(client: &Client) {
-    Queue::new(client, "/jobs").unwrap().with_bound(1_000).put("").await.unwrap();
+    Queue::new(client, "/jobs").unwrap().with_bound(100_000).put("").await.unwrap();
 }
 
 async fn take(client: &Client) {
@@ -37,13 +37,13 @@ fn only(permissions: Permissions) -> Acl {
 }
 
 #[test]
-fn tasks_of_one_client_need_one_write_each() {
+fn tasks_of_one_client_need_at_most_one_write_each() {
     check(FEW_SEEDS, async |world: World| {
         let client = world.client();
         put(&client).await;
         let adding = writes_of(&world, join_all((0..40).map(|_| add(&client)))).await;
         let putting = writes_of(&world, join_all((0..40).map(|_| put(&client)))).await;
-        assert_eq!((adding, putting), (40, 40));
+        assert_eq!((adding, putting), (1, 40));
     });
 }
 
@@ -119,7 +119,7 @@ fn paused_contenders_block_neither_others_nor_a_delete() {
 async fn missed_deadlines(world: &World, call: impl AsyncFn(&Client)) -> usize {
     let clients = clients(world, 9).await;
     let mut paused = Box::pin(join_all(clients[1..].iter().map(async |client| {
-        for _ in 0..10 {
+        for _ in 0..100 {
             call(client).await;
         }
     })));

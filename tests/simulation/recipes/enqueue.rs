@@ -53,11 +53,11 @@ fn failed_transaction_adds_neither_an_item_nor_a_parent_and_names_the_callers_op
         let queue = queue(&client);
         let failing = client.multi().enqueue(&queue, "").check("/missing", ExpectedVersion::Any);
         assert_eq!(failing.await, Err(refused(ErrorCode::NoNode, 1)));
-        let bounded = client.multi().put("/order", "").enqueue(&queue.with_bound(9), "");
-        assert_eq!(bounded.await, Err(refused(ErrorCode::BadArguments, 1)));
+        let bounded = client.multi().put("/order", "").enqueue(&queue.with_bound(0), "");
+        assert_eq!(bounded.await, Err(refused(ErrorCode::NotEmpty, 1)));
         let guard = Lock::new(&client, "/lock").unwrap().acquire().await.unwrap();
-        let bounded = guard.write(|multi| multi.enqueue(&queue.with_bound(9), "")).await;
-        assert_eq!(bounded, Err(refused(ErrorCode::BadArguments, 0).into()));
+        let bounded = guard.write(|multi| multi.enqueue(&queue.with_bound(0), "")).await;
+        assert_eq!(bounded, Err(refused(ErrorCode::NotEmpty, 0).into()));
         client.delete(guard.path()).await.unwrap();
         assert!(matches!(guard.write(|multi| multi.enqueue(&queue, "")).await, Err(RecipeError::Removed(_))));
         for path in ["/app", "/order"] {
