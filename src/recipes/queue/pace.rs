@@ -18,6 +18,7 @@ pub(super) struct Pace {
     yields_until: Time,
 }
 
+#[cfg_attr(not(feature = "tokio-no-provider"), expect(dead_code, reason = "only a service retries items"))]
 impl Pace {
     /// Records that a retry has failed. First attempts now have precedence for as long as it took, so that retries which fail
     /// slowly, such as calls that time out, cannot use more than half of a busy handler's time.
@@ -34,7 +35,9 @@ impl Pace {
     pub(super) fn next_back_off(&mut self) -> Duration {
         self.back_off.after(Duration::ZERO).min(LONGEST_BACK_OFF)
     }
+}
 
+impl Pace {
     pub(super) fn takes_retries(&self, now: Time, is_first_attempt_due: bool) -> bool {
         self.paused_until <= now && (self.yields_until <= now || !is_first_attempt_due)
     }

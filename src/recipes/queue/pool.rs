@@ -4,12 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use futures::channel::{mpsc, oneshot};
 use parking_lot::Mutex;
 
 use super::Queue;
-use super::dispatcher::{Dispatcher, Request, Taken};
-use super::pace::Pace;
+use super::dispatcher::{Dispatcher, Requests};
 use crate::types::{Time, ZnodePath};
 
 /// A pool logs at most this many failures in each period.
@@ -24,7 +22,7 @@ pub(crate) struct Pools(Arc<Mutex<BTreeMap<ZnodePath, Vec<Weak<Pool>>>>>);
 #[derive(Debug)]
 pub(super) struct Pool {
     pub(super) queue: Queue,
-    requests: mpsc::UnboundedSender<Request>,
+    pub(super) requests: Requests,
     warnings: Mutex<Warnings>,
 }
 
@@ -47,8 +45,7 @@ impl Pools {
             return (pool, None);
         }
         queue.track();
-        let (requests, receiver) = mpsc::unbounded();
-        let dispatcher = Dispatcher::new(queue.clone(), receiver);
+        let (dispatcher, requests) = Dispatcher::new(queue.clone());
         let pool = Arc::new(Pool { queue, requests, warnings: Mutex::default() });
         pools.push(Arc::downgrade(&pool));
         (pool, Some(dispatcher))
@@ -56,14 +53,6 @@ impl Pools {
 }
 
 impl Pool {
-    /// Asks for one item. Dropping the result withdraws the request, or returns its item to the queue.
-    pub(super) fn request(&self, pace: Pace) -> oneshot::Receiver<Taken> {
-        let (reply, taken) = oneshot::channel();
-        // If the dispatcher has stopped, this drops the sender, which the receiver notices.
-        drop(self.requests.unbounded_send(Request { pace, reply }));
-        taken
-    }
-
     /// Calls `log` for a failure, unless too many were logged recently. Passes how many were omitted since the last call, if any.
     pub(super) fn warn(&self, log: impl FnOnce(Option<u64>)) {
         let now = self.queue.client.clock().now().time;

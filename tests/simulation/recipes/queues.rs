@@ -8,8 +8,7 @@ use quorate::{Acl, AclEntry, CreateMode, ErrorCode, Permissions, SeededRng};
 use quorate_sim::{Process, World};
 
 use super::support::{
-    SEEDS, TIMEOUT, assert_nothing_left, check, check_with, delete_queue, dropped_after, options,
-    short_lived_containers,
+    SEEDS, TIMEOUT, assert_nothing_left, check, check_with, delete_queue, options, short_lived_containers,
 };
 
 fn queue(client: &Client) -> Queue {
@@ -136,11 +135,12 @@ fn future_that_is_dropped_at_any_await_takes_nothing() {
         let client = world.client();
         let queue = queue(&client);
         queue.put("1").await.unwrap();
-        for polls in 0..30 {
+        for millis in 0..100 {
             let mut consumer = queue.consumer();
-            if let Some(item) = dropped_after(&world, polls, consumer.take()).await {
+            // The dispatcher works on the driver, so the time decides how far it has come.
+            if let Some(item) = world.timeout(Duration::from_millis(millis), consumer.take()).await {
                 assert_eq!(item.unwrap().data(), "1");
-                assert!(polls > 3);
+                assert!(millis > 3);
                 break;
             }
         }
