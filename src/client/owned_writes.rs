@@ -26,6 +26,24 @@ impl Client {
         self.own(after_parents(parents, create(self, path, data, mode)), Conditions::default())
     }
 
+    /// Deletes `old`, and creates `parents` and a node that is deleted when the result is dropped.
+    pub(super) fn replace_owned(
+        &self,
+        old: &OwnedNode,
+        parents: Vec<Write>,
+        path: RequestPath,
+        data: &[u8],
+        mode: CreateMode,
+    ) -> Call<OwnedNode> {
+        let (delete, conditions) = old.deletion();
+        self.own(
+            Write::Multi(
+                [delete].into_iter().chain(parents).chain([create(self, path, data, mode)]).collect(),
+            ),
+            conditions,
+        )
+    }
+
     /// Executes `write`, and owns the last node that it creates.
     pub(super) fn own(&self, write: Write, conditions: Conditions) -> Call<OwnedNode> {
         let operation = Operation::Own(Request::write_if(write, conditions, None));
@@ -34,29 +52,6 @@ impl Client {
             (Err(refusal), _) => Err(refusal.into()),
             (Ok(_), None) => Err(ClientError::UnexpectedAnswer),
         })
-    }
-}
-
-impl OwnedNode {
-    /// Replaces the node with a new ephemeral node at `path`, in one transaction. If this fails, or the caller stops
-    /// waiting, neither the old node nor the new node remains.
-    ///
-    /// # Errors
-    ///
-    /// Returns an error if the session ends, or if the quorum refuses. It refuses with
-    /// [`NoNode`](crate::ErrorCode::NoNode) if another client has deleted the node.
-    pub(crate) async fn replace(
-        self,
-        client: &Client,
-        path: RequestPath,
-        data: &[u8],
-    ) -> Result<Self, ClientError> {
-        let (delete, conditions) = self.deletion();
-        let create = create(client, path, data, CreateMode::EPHEMERAL);
-        let new = client.own(Write::Multi(vec![delete, create]), conditions).await?;
-        // The transaction has already deleted the old node.
-        self.forget();
-        Ok(new)
     }
 }
 

@@ -12,7 +12,7 @@ use crate::client::{Client, ClientError, OneShotWatch};
 use crate::types::{Time, WatchEvent};
 
 /// How long a recipe relies on a watch.
-const INTERVAL: Duration = Duration::from_secs(30);
+pub(super) const INTERVAL: Duration = Duration::from_secs(30);
 
 /// A one-shot watch, and the time at which to read again without an event.
 #[derive(Debug)]
