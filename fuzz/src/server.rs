@@ -77,7 +77,7 @@ pub(crate) async fn exercise(node: &Node, nodes: usize) -> Result<(), Failure> {
                 client.create(format!("{parent}/new-"), "").sequential().await
             };
             if let Err(error) = visited.await
-                && !matches!(error, ClientError::Refused(_))
+                && !matches!(error, ClientError::Refused(_) | ClientError::TooLarge { .. })
             {
                 return Err(error.into());
             }

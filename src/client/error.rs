@@ -13,6 +13,15 @@ pub enum ClientError {
     /// The quorum refused the request. Nothing changed; the code says why.
     #[error("refused: {0}")]
     Refused(#[from] Refusal),
+    /// The quorum refused the request, because it exceeds a limit. Nothing changed.
+    #[error("refused: {reason}")]
+    #[non_exhaustive]
+    TooLarge {
+        /// `BadArguments`, `InvalidAcl` or `CommandTooLarge`.
+        code: ErrorCode,
+        /// The size and the limit.
+        reason: String,
+    },
     /// The quorum refused a change of the members, because the result would be invalid. Nothing changed. The code is
     /// `BadArguments`.
     #[error("the members were not changed: {0}")]
@@ -92,6 +101,7 @@ impl ClientError {
     pub const fn code(&self) -> Option<ErrorCode> {
         match self {
             Self::Refused(refusal) => Some(refusal.code),
+            Self::TooLarge { code, .. } => Some(*code),
             Self::InvalidMembers(_) => Some(ErrorCode::BadArguments),
             Self::SessionExpired => Some(ErrorCode::SessionExpired),
             _ => None,

@@ -47,10 +47,9 @@ impl Client {
     /// Executes `write`, and owns the last node that it creates.
     pub(super) fn own(&self, write: Write, conditions: Conditions) -> Call<OwnedNode> {
         let operation = Operation::Own(Request::write_if(write, conditions, None));
-        Call::new(self.clone(), operation, |outcome| match (outcome.result, outcome.owned) {
-            (Ok(_), Some(owned)) => Ok(owned),
-            (Err(refusal), _) => Err(refusal.into()),
-            (Ok(_), None) => Err(ClientError::UnexpectedAnswer),
+        Call::new(self.clone(), operation, |mut outcome| {
+            let owned = outcome.owned.take();
+            outcome.accepted().and(owned.ok_or(ClientError::UnexpectedAnswer))
         })
     }
 }

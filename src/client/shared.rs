@@ -20,7 +20,7 @@ use crate::load::{Budget, Load};
 use crate::node::work::OwnClient;
 use crate::node::{Clock, DirectReader};
 use crate::peer::{ReadLevel, Reply, Request};
-use crate::types::{Password, SessionId, Time, Zxid};
+use crate::types::{ErrorCode, Password, SessionId, Time, Zxid};
 
 /// State that the handles of a client share with its driver: the window of calls, and the state of the session.
 #[derive(Debug)]
@@ -142,6 +142,11 @@ impl Shared {
             return None;
         }
         let (Reply { zxid, result, .. }, work) = access.reader.read(access.events, request)?;
+        // Only the driver knows the limits that such a refusal names.
+        if matches!(&result, Err(refusal) if matches!(refusal.code, ErrorCode::BadArguments | ErrorCode::CommandTooLarge))
+        {
+            return None;
+        }
         let mut inner = self.inner.lock();
         // If the connection was lost meanwhile, the next server may have accepted the client with an older zxid.
         inner.direct.as_ref().filter(|current| current.reader == access.reader)?;
@@ -149,7 +154,10 @@ impl Shared {
         inner.last_seen = inner.last_seen.max(zxid);
         let should_yield = inner.direct_since.take_if(|since| *since + TIME_SLICE <= now).is_some();
         inner.direct_since.get_or_insert(now);
-        Some(DirectRead { outcome: CallOutcome { zxid, result, watch: None, owned: None }, should_yield })
+        Some(DirectRead {
+            outcome: CallOutcome { zxid, result, excess: None, watch: None, owned: None },
+            should_yield,
+        })
     }
 
     pub(super) fn set_direct(&self, direct: Option<DirectAccess>) {

@@ -12,7 +12,7 @@ use futures::future::join_all;
 
 use super::{Client, ClientError, NodeData};
 
-use crate::types::{ChildCursor, ErrorCode, Query, Read, ReadResult, Stat, ZnodePath};
+use crate::types::{ChildCursor, ErrorCode, Query, Read, ReadResult, Refusal, Stat, ZnodePath};
 
 /// The first and smallest window, in bytes.
 const MIN_WINDOW: usize = 32 << 10;
@@ -241,7 +241,9 @@ async fn read_together(
 ) -> Result<Vec<Result<ReadResult, ErrorCode>>, ClientError> {
     match visits {
         [visit] => match client.read(visit.read()).await {
-            Err(ClientError::Refused(refusal)) => Ok(vec![Err(refusal.code)]),
+            Err(ClientError::Refused(Refusal { code, .. }) | ClientError::TooLarge { code, .. }) => {
+                Ok(vec![Err(code)])
+            }
             found => Ok(vec![Ok(found?)]),
         },
         _ => match client.read(Read::Multi(visits.iter().map(Visit::read).collect())).await? {

@@ -294,7 +294,20 @@ impl DeleteTree {
     /// [`BadArguments`](crate::ErrorCode::BadArguments).
     ///
     /// The servers have their own limit, about 100,000 nodes by default (fewer if they are deeply nested), and reject larger requests with
-    /// [`TooExpensive`](crate::ErrorCode::TooExpensive). In that case delete the subtrees first, one by one.
+    /// [`TooExpensive`](crate::ErrorCode::TooExpensive). To remove a larger tree, such as a long queue, first delete the
+    /// children of its largest nodes with many requests at a time:
+    ///
+    /// ```
+    /// # use quorate::client::{Client, ClientError};
+    /// use futures::TryStreamExt as _;
+    ///
+    /// # async fn example(client: Client) -> Result<(), ClientError> {
+    /// let deletes = client.child_pages("/orders/entries", 1_000).map_ok(|name| client.delete_tree(format!("/orders/entries/{name}")).into_future());
+    /// deletes.try_buffer_unordered(256).try_for_each(async |_| Ok(())).await?;
+    /// client.delete_tree("/orders").await?;
+    /// # Ok(())
+    /// # }
+    /// ```
     pub fn limit(self, limit: u32) -> Self {
         Self { limit, ..self }
     }

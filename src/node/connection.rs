@@ -12,6 +12,7 @@ use crate::types::{ClientId, WatchEvent};
 use super::channel::{Receiver, SendError, Sender, channel};
 use super::delivery::{Delivery, delivery_size, event_size};
 use super::direct::DirectReader;
+use super::size_limits::SizeLimits;
 use super::unsent::{Budget, Unsent};
 
 /// When this many bytes wait to be sent to a client, the server stops reading its requests. It stops earlier if a
@@ -111,6 +112,7 @@ impl Connection {
                 queue: request_sender,
                 heartbeats: heartbeat_sender,
                 limit: usize::MAX,
+                sizes: SizeLimits::default(),
                 reader: None,
             },
             deliveries: Deliveries {
@@ -137,6 +139,12 @@ impl Connection {
     #[must_use]
     pub fn with_limit(mut self, unanswered: usize) -> Self {
         self.requests.limit = unanswered;
+        self
+    }
+
+    /// Sets the limits that the client names when a request is too large.
+    pub(crate) fn with_sizes(mut self, sizes: SizeLimits) -> Self {
+        self.requests.sizes = sizes;
         self
     }
 
@@ -180,6 +188,7 @@ pub struct Requests {
     heartbeats: Sender<u64>,
     limit: usize,
     reader: Option<DirectReader>,
+    pub(crate) sizes: SizeLimits,
 }
 
 impl Requests {

@@ -25,6 +25,10 @@ impl Credentials {
         Self(text.into())
     }
 
+    pub(crate) fn len(&self) -> usize {
+        self.0.len()
+    }
+
     pub(crate) fn is_too_long(&self) -> bool {
         self.0.len() > Self::MAX_LEN
     }

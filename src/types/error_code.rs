@@ -84,7 +84,8 @@ pub enum ErrorCode {
     Throttled = -127,
     /// The request would keep a server busy for too long. Clients that use ZooKeeper's protocol receive `BadArguments`.
     #[error(
-        "the request touches too many nodes; split it, or raise `maxRequestWork` in the servers' zoo.cfg (`Limits::request_work`)"
+        "the request touches too many nodes, by default more than about 100,000; split it, or raise `maxRequestWork` in the servers' \
+         zoo.cfg (`Limits::request_work`)"
     )]
     TooExpensive = -1_001,
     /// The write was already executed, but its answer is no longer stored: the client had confirmed that it received

@@ -99,6 +99,7 @@ impl Browser {
             Ok(Err(ClientError::Refused(refusal))) if refusal.code != ErrorCode::SessionExpired => {
                 Err(BrowseError::Refused(refusal.code))
             }
+            Ok(Err(ClientError::TooLarge { code, .. })) => Err(BrowseError::Refused(code)),
             Ok(Err(error)) => {
                 self.close();
                 Err(BrowseError::Unavailable(error.to_string()))

@@ -6,7 +6,7 @@ use std::process::ExitCode;
 
 use bytes::Bytes;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
-use quorate::tree::TreeLimits;
+use quorate::client::ClientError;
 use quorate::types::Write;
 use quorate::{Client, CreateMode, ErrorCode};
 use thiserror::Error;
@@ -138,8 +138,12 @@ async fn store(client: &Client, line: &Line) -> Result<Stored, String> {
     }
     let (data, acl) = (line.data()?.map(Bytes::from), line.acl()?);
     let path = line.path.as_str();
-    let limit = exceeded_limit(data.as_ref().map_or(0, Bytes::len), acl.entries().len());
-    let to_error = |error| format!("{path}: {error}{limit}");
+    let to_error = |error| match error {
+        ClientError::TooLarge { code: ErrorCode::BadArguments, .. } => {
+            format!("{path}: {error}. `load` sends at most 1 MiB; use a backup")
+        }
+        error => format!("{path}: {error}"),
+    };
     let create = Write::Create {
         path: path.into(),
         data: data.clone(),
@@ -159,19 +163,5 @@ async fn store(client: &Client, line: &Line) -> Result<Stored, String> {
             Ok(Stored::Replaced)
         }
         Err(error) => Err(to_error(error)),
-    }
-}
-
-/// Returns the end of an error message, if a node with that much data and that many ACL entries is beyond a limit.
-fn exceeded_limit(data_len: usize, acl_entries: usize) -> String {
-    let limits = TreeLimits::default();
-    if acl_entries > limits.acl_entries {
-        format!(". Its ACL has {acl_entries} entries, and the limit is {}", limits.acl_entries)
-    } else if data_len >= limits.data_len {
-        format!(
-            ". Its data has {data_len} bytes, but `load` sends at most 1 MiB, and jute.maxbuffer applies; use a backup"
-        )
-    } else {
-        String::new()
     }
 }

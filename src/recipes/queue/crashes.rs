@@ -47,7 +47,11 @@ impl Claim {
             match Box::pin(self.count_or_delay(history, waiting)).await {
                 Ok(true) => return Ok(None),
                 // An ACL, a quota or a full disk must not stop the queue.
-                Ok(false) | Err(RecipeError::Client(ClientError::Refused(_)) | RecipeError::Removed(_)) => {}
+                Ok(false)
+                | Err(
+                    RecipeError::Client(ClientError::Refused(_) | ClientError::TooLarge { .. })
+                    | RecipeError::Removed(_),
+                ) => {}
                 Err(error) => return Err(error),
             }
         }

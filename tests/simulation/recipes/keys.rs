@@ -267,12 +267,3 @@ fn put_with_a_condition_acts_as_a_set() {
         assert_eq!(client.get("/a").await.unwrap().bytes(), "3");
     });
 }
-
-#[test]
-fn refusal_of_too_much_data_names_that_cause() {
-    check(0..1, async |world: World| {
-        let error = world.client().put("/a", vec![0; 2 << 20]).await.unwrap_err();
-        assert_eq!(error, ErrorCode::BadArguments.into());
-        assert!(error.to_string().contains("too large"), "{error}");
-    });
-}

@@ -25,5 +25,6 @@ mod sessions;
 mod several;
 mod shard_states;
 mod shards;
+mod size_limits;
 mod support;
 mod value;

@@ -119,7 +119,8 @@ impl Caller {
         if is_wrong {
             fail(&self.world, format!("a call of the machine has failed: {error}"));
         }
-        matches!(error, ClientError::Refused(_)) && !error.is(ErrorCode::AnswerForgotten)
+        matches!(error, ClientError::Refused(_) | ClientError::TooLarge { .. })
+            && !error.is(ErrorCode::AnswerForgotten)
     }
 }
 

@@ -15,6 +15,7 @@ use futures::future::{AbortHandle, Abortable, join};
 use parking_lot::Mutex;
 
 use quorate::hooks::relay_direct_reads;
+use quorate::hooks::relay_limits;
 use quorate::node::{
     Connection, Deliveries, Delivery, Inbound, Node, OpenError, Outbound, Requests, ServerEnd,
 };
@@ -170,14 +171,14 @@ impl ClientLinks {
         let inner = open(request)?;
         let (outer, end) = connection_pair(inner.client());
         let (requests, deliveries) = inner.split();
-        let limit = requests.limit();
+        let outer = relay_limits(&requests, outer);
         let outer =
             if self.state.lock().reads_directly { relay_direct_reads(&requests, outer) } else { outer };
         self.spawn_link(
             Actor::Client(self.client),
             self.clone().forward(server, number, (requests, deliveries), end),
         );
-        Ok(outer.with_limit(limit))
+        Ok(outer)
     }
 
     /// Passes requests and deliveries between the client's `end` and the connection with this `number`, and checks them.

@@ -60,6 +60,9 @@ impl ReferenceTree {
             Read::CountDescendants { path } => self
                 .readable(caller, zxid, path, Permissions::READ)
                 .map(|_| ReadResult::Count(self.count_below(path.as_str(), zxid) as u64)),
+            Read::Multi(reads) if reads.len() > TreeLimits::default().multi_reads => {
+                Err(ErrorCode::BadArguments)
+            }
             Read::Multi(reads) => {
                 let found = reads.iter().map(|read| match read {
                     Read::Multi(_) => Some(Err(ErrorCode::BadArguments)),

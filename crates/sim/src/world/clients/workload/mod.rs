@@ -277,7 +277,9 @@ impl Worker {
             Ok(stat) if stat.version == version + 1 => state.version = Some(stat.version),
             Err(ClientError::Refused(refusal))
                 if matches!(refusal.code, ErrorCode::Throttled | ErrorCode::DiskFull) => {}
-            Err(error) if !matches!(error, ClientError::Refused(_)) => return Err(error),
+            Err(error) if !matches!(error, ClientError::Refused(_) | ClientError::TooLarge { .. }) => {
+                return Err(error);
+            }
             other => self.violated(
                 "ExactlyOnce",
                 format!("the only writer of {own} set it at version {version} and got {other:?}"),
@@ -377,7 +379,7 @@ impl Worker {
 /// Ignores refusals, which are normal replies. Any other error ends the session.
 fn ignore_refusal<T>(result: Result<T, ClientError>) -> Result<(), ClientError> {
     match result {
-        Ok(_) | Err(ClientError::Refused(_)) => Ok(()),
+        Ok(_) | Err(ClientError::Refused(_) | ClientError::TooLarge { .. }) => Ok(()),
         Err(error) => Err(error),
     }
 }
