@@ -26,5 +26,6 @@ mod several;
 mod shard_states;
 mod shards;
 mod size_limits;
+mod speed;
 mod support;
 mod value;
