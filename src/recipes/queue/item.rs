@@ -73,7 +73,21 @@ impl Item {
     #[doc(alias("ack"))]
     pub async fn done(self) -> Result<(), RecipeError> {
         // The box keeps the depth of this future out of the caller's recursion limit.
-        self.done_with(|multi| multi).boxed().await
+        self.remove().boxed().await
+    }
+
+    async fn remove(self) -> Result<(), RecipeError> {
+        let Self { claim, completion, _permit } = self;
+        match Arc::try_unwrap(claim) {
+            Ok(claim) => {
+                if claim.remove_and_release().await? {
+                    claim.guard.forget();
+                }
+            }
+            // The handler continues, so its supervisor keeps the claim.
+            Err(claim) => completion.commit(claim.remove_with(|multi| multi)).await?,
+        }
+        Ok(())
     }
 
     /// Deletes the item and writes its results, in one transaction. So the results are written exactly once, even if
@@ -126,7 +140,6 @@ impl Claim {
 
     /// Deletes the item and its claim in one transaction, or only the item if the client may not delete claims. Returns whether the
     /// claim was deleted.
-    #[cfg(feature = "tokio-no-provider")]
     pub(super) async fn remove_and_release(&self) -> Result<bool, RecipeError> {
         // The item comes first. Otherwise a consumer could find it free between the two events.
         match self
