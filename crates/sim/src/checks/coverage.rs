@@ -119,6 +119,8 @@ points! {
     MemberHasOtherData = "a member has another ensemble's data or another history, so only the others must serve",
     StartOnlyHashes = "a server only hashes a large machine while another one starts",
     SharedSessionReplaced = "`shared_client` writes in a new session after the last one has ended",
+    BoundIsReached = "the leader refuses an item, because its queue has reached its bound",
+    LaterAlternative = "the leader skips an alternative of a multi, and executes a later one",
     ItemRetried = "a client takes an item again after `retry_after`",
     HungHostLosesSession = "a session expires while its host hangs and its server serves",
     UploadDrained = "`drain_layer` keeps a stopping service available for an open request",
@@ -173,6 +175,8 @@ impl CoveragePoint {
                 // Only worlds of replicas reach these.
                 | Self::CopyRunsBesideOriginal
                 | Self::SharedSessionReplaced
+                | Self::BoundIsReached
+                | Self::LaterAlternative
                 | Self::ItemRetried
                 | Self::ItemConsumed
                 | Self::RunRepeated

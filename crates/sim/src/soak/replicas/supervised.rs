@@ -8,6 +8,7 @@ use quorate::service::{BoxError, SessionScope};
 
 use super::combined::Combined;
 use super::draws::{seconds, up_to};
+use super::rations;
 use super::service::{RunStage, Service, State};
 use crate::CoveragePoint;
 
@@ -23,6 +24,7 @@ pub(super) fn start(service: &Service, index: usize, session: &SessionScope) -> 
     });
     let own = service.clone();
     let report = move |what: &str| violated(&own, "RecipesCombine", what);
+    session.spawn(rations::work(service.clone(), session.client().clone(), report.clone()));
     Combined::start(session, service.world.fork_rng(), Arc::clone(&service.combined), report)
 }
 

@@ -6,6 +6,7 @@ use quorate::types::{Condition, Conditions, ErrorCode, Write, WriteResult, Zxid}
 use super::outcome::path_of;
 use super::tree::Violation;
 use super::{ReferenceHistory, just_before};
+use crate::CoveragePoint;
 
 impl ReferenceHistory {
     /// Returns the [alternative](Condition::OrElse) that `reply` shows as executed, and checks that each earlier one had a reason to
@@ -60,6 +61,7 @@ impl ReferenceHistory {
                     format!("{alternative:?} was skipped at {}, but would have succeeded", reply.zxid),
                 ));
             }
+            self.coverage.sometimes(CoveragePoint::LaterAlternative);
         }
         Err(("DoneAsAsked", format!("{results:?} are not the results of an alternative of {write:?}")))
     }
