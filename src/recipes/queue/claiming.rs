@@ -59,17 +59,16 @@ pub(super) async fn claim(
         Ok(Some((place, path, node)))
     };
     let (found, (history, entry)) = (found.await, chosen);
-    // If the handler has stopped waiting, a failed `send` drops the item, which returns it to the queue.
     let outcome = match found {
         Ok(Some((place, ..))) if !entry.is_due_at(&place.node().stat) => Outcome::Early(request),
         Ok(Some((place, path, Some(node)))) => {
             let (voucher, doubt) = oneshot::channel();
             let guard = Guard::watching_after(place, doubt);
-            drop(
-                request
-                    .reply
-                    .send(Ok((Claim::new(guard, queue.clone(), entry.clone(), path, &node), history))),
-            );
+            let claim = Claim::new(guard, queue.clone(), entry.clone(), path, &node);
+            // If the handler has stopped waiting, the next turn must see the item free, so that it keeps its place.
+            if let Err(Ok((claim, _))) = request.reply.send(Ok((claim, history))) {
+                drop(claim.guard.release().await);
+            }
             Outcome::Delivered(voucher)
         }
         Ok(Some((_, _, None))) => Outcome::Gone(request),
