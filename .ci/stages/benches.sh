@@ -21,6 +21,7 @@ stage_benches() {
         --keys 2000 --clients 3 --rate 500 --plot target/benches/smoke.svg \
         --workloads one-write,set,set-1k,get,mix,p99,slow,far,create,ycsb-a,ycsb-b,ycsb-c,restart
     step cargo run "${bench[@]}" -- large --program target/debug/quorate --nodes 2000 --observers 1 --watchers 600
+    step cargo run -p features-bench --locked -- --systems remote,embedded --callers 3 --rounds 1 --seconds 0.02 --nodes 100 --program target/debug/quorate
     need_debian_program pg_ctlcluster postgresql
     local systems=postgresql,quorate
     has pg_ctlcluster || { skip "the queue's comparison with PostgreSQL (needs its server)"; systems=quorate; }

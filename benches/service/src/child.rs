@@ -1,4 +1,4 @@
-//! The processes that a bench starts, and their ports. `benches/queue` uses this file too.
+//! The processes that a bench starts, and their ports. `benches/queue` and `benches/features` use this file too.
 
 use std::io::Write as _;
 use std::net::TcpListener;
@@ -14,7 +14,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use crate::messages::HOST;
 
 /// A process that is killed when this is dropped.
-struct Process(Child);
+pub struct Process(pub Child);
 
 impl Drop for Process {
     fn drop(&mut self) {

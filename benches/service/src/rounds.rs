@@ -1,4 +1,4 @@
-//! The order of the turns, and the figures of several rounds. `benches/queue` uses this file too.
+//! The order of the turns, and the figures of several rounds. `benches/queue` and `benches/features` use this file too.
 
 use std::time::Duration;
 

@@ -1,0 +1,110 @@
+//! The processes of all systems, and one turn of one of them.
+
+use std::net::TcpListener;
+use std::path::Path;
+use std::process::Command;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, ensure};
+use futures::future::try_join_all;
+use tempfile::TempDir;
+use tokio::time::timeout;
+
+use crate::child::{Server, reserve_ports};
+use crate::messages::{HOST, Load, Request, Settings, Step};
+use crate::options::System;
+use crate::servers::ConfiguredServers;
+
+/// How long a start or a turn may take before the bench fails.
+const TIMEOUT: Duration = Duration::from_secs(180);
+
+/// Debian's libraries, in /usr/share/java.
+const JARS: &str =
+    "zookeeper zookeeper-jute curator-client curator-framework curator-recipes guava slf4j-api slf4j-nop";
+
+pub struct Contenders {
+    embedded: Vec<Server>,
+    remote: Server,
+    curator: Option<(Server, ConfiguredServers)>,
+    turns: u32,
+    _dir: TempDir,
+    _ports: TcpListener,
+}
+
+impl Contenders {
+    pub async fn start(systems: &[System]) -> Result<Self> {
+        let (dir, (ports, first)) = (TempDir::with_prefix("features-bench-")?, reserve_ports()?);
+        let address = |offset: u16| format!("{HOST}:{}", first + offset);
+        let members: Vec<_> = (1..=3).map(|id| (id.into(), address(id))).collect();
+        let replica = |id: u16| Settings::Embedded {
+            dir: dir.path().join(id.to_string()),
+            id: id.into(),
+            members: members.clone(),
+            clients: address(3 + id),
+        };
+        let embedded = try_join_all((1..=3).map(replica).map(start_worker)).await?;
+        let remote = start_worker(Settings::Remote { servers: (4..=6).map(address).collect() }).await?;
+        let curator = systems.contains(&System::Curator).then(start_curator).transpose()?;
+        Ok(Self { embedded, remote, curator, turns: 0, _dir: dir, _ports: ports })
+    }
+
+    /// Returns the calls per second.
+    pub async fn turn(&mut self, system: System, load: &Load) -> Result<f64> {
+        self.turns += 1;
+        let processes = match system {
+            System::Embedded => self.embedded.iter_mut().collect(),
+            System::Remote => vec![&mut self.remote],
+            System::Curator => Vec::from_iter(self.curator.as_mut().map(|(callers, _)| callers)),
+        };
+        let load =
+            Load { path: format!("/turn-{}", self.turns), parts: processes.len() as u16, ..load.clone() };
+        timeout(TIMEOUT, run_turn(processes, &load)).await.context("the turn takes too long")?
+    }
+}
+
+async fn run_turn(mut processes: Vec<&mut Server>, load: &Load) -> Result<f64> {
+    let request = |step, part| Request(step, Load { part, ..load.clone() });
+    processes[0].ask::<()>(&request(Step::Prepare, 0)).await?;
+    try_join_all(
+        processes
+            .iter_mut()
+            .zip(0..)
+            .map(async |(process, part)| process.ask::<()>(&request(Step::Arm, part)).await),
+    )
+    .await?;
+    let runs = processes
+        .iter_mut()
+        .zip(0..)
+        .map(async |(process, part)| process.ask::<(u64, f64)>(&request(Step::Run, part)).await);
+    let (calls, seconds) =
+        try_join_all(runs).await?.into_iter().fold((0, 0.0), |all, one| (all.0 + one.0, one.1.max(all.1)));
+    processes[0].ask::<()>(&request(Step::Finish(calls), 0)).await?;
+    Ok(calls as f64 / seconds)
+}
+
+async fn start_worker(settings: Settings) -> Result<Server> {
+    let mut worker = Server::start(Command::new(std::env::current_exe()?).arg("--serve"))?;
+    timeout(TIMEOUT, worker.ask::<()>(&settings)).await.context("quorate does not start")??;
+    Ok(worker)
+}
+
+fn start_curator() -> Result<(Server, ConfiguredServers)> {
+    let jars: Vec<_> = JARS.split(' ').map(|jar| format!("/usr/share/java/{jar}.jar")).collect();
+    ensure!(
+        jars.iter().all(|jar| Path::new(jar).exists()),
+        "install Debian's packages zookeeper, libcurator-recipes-java and default-jdk-headless, or pass `--systems remote,embedded`"
+    );
+    let java = |main: &str| {
+        let mut command = Command::new("java");
+        command.args(["-cp", &jars.join(":"), main]);
+        command
+    };
+    let servers = ConfiguredServers::start(
+        || java("org.apache.zookeeper.server.quorum.QuorumPeerMain"),
+        "admin.enableServer=false\n",
+    )?;
+    let callers = Server::start(
+        java(concat!(env!("CARGO_MANIFEST_DIR"), "/CuratorCallers.java")).args(&servers.addresses),
+    )?;
+    Ok((callers, servers))
+}

@@ -1,0 +1,38 @@
+//! Measures each feature through each interface, beside Curator on ZooKeeper. README.md describes the method.
+
+mod callers;
+#[path = "../../service/src/child.rs"]
+mod child;
+mod compare;
+mod contenders;
+mod data;
+mod messages;
+mod options;
+#[path = "../../service/src/rounds.rs"]
+mod rounds;
+mod servers;
+mod tools;
+mod worker;
+
+use anyhow::Result;
+use clap::Parser as _;
+use tokio::runtime::Runtime;
+
+use options::{Options, Part};
+
+fn main() -> Result<()> {
+    let (options, runtime) = (Options::parse(), Runtime::new()?);
+    if options.serve {
+        return worker::serve(&runtime);
+    }
+    runtime.block_on(child::run_until_signal(async {
+        println!("Cores for all: {}. Rounds: {}.", std::thread::available_parallelism()?, options.rounds);
+        if options.parts.contains(&Part::Calls) {
+            compare::run(&options).await?;
+        }
+        if options.parts.contains(&Part::Tools) {
+            tools::run(&options).await?;
+        }
+        Ok(())
+    }))
+}

@@ -1,0 +1,118 @@
+//! A process with callers of quorate, and perhaps with a server.
+
+use std::io;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, Result};
+use quorate::{Client, Server};
+use rustix::process::{Signal, set_parent_process_death_signal};
+use serde_json::{Value, json};
+use tokio::runtime::Runtime;
+use tokio::sync::{mpsc, watch};
+use tokio::task::JoinSet;
+
+use crate::callers::Caller;
+use crate::data::{self, MACHINE, Map};
+use crate::messages::{Load, Request, Settings, Step};
+
+enum Servers {
+    Own(Box<Server>),
+    Remote(Vec<String>),
+}
+
+/// Callers that wait for their start.
+struct Armed {
+    callers: JoinSet<Result<u64>>,
+    deadline: watch::Sender<Option<Instant>>,
+    clients: Vec<Client>,
+}
+
+/// Reads the settings and then the requests from stdin, and answers each line with a line.
+pub fn serve(runtime: &Runtime) -> Result<()> {
+    set_parent_process_death_signal(Some(Signal::KILL))?;
+    let mut lines = io::stdin().lines();
+    let servers = runtime
+        .block_on(Servers::start(serde_json::from_str(&lines.next().context("there are no settings")??)?))?;
+    let (client, mut armed) = (runtime.block_on(servers.client(0))?, None);
+    println!("{}", Value::Null);
+    for line in lines {
+        let Request(step, load) = serde_json::from_str(&line?)?;
+        let answer = runtime.block_on(async {
+            anyhow::Ok(match step {
+                Step::Prepare => json!(data::prepare(&client, &load).await?),
+                Step::Arm => json!(drop(armed.replace(Armed::new(&servers, load).await?))),
+                Step::Run => json!(armed.take().context("no callers are waiting")?.run(load.seconds).await?),
+                Step::Finish(calls) => json!(data::finish(&client, &load, calls).await?),
+            })
+        });
+        println!("{}", answer?);
+    }
+    Ok(())
+}
+
+impl Servers {
+    async fn start(settings: Settings) -> Result<Self> {
+        Ok(match settings {
+            Settings::Embedded { dir, id, members, clients } => Self::Own(
+                Server::builder(dir)
+                    .members(id, members)
+                    .machine::<Map>(MACHINE)
+                    .clients(clients)
+                    .start()
+                    .await?
+                    .into(),
+            ),
+            Settings::Remote { servers } => Self::Remote(servers),
+        })
+    }
+
+    /// Opens a session that has seen all earlier writes.
+    async fn client(&self, number: u16) -> Result<Client> {
+        let client = match self {
+            Self::Own(server) => server.client()?,
+            Self::Remote(servers) => Client::connect(&servers[usize::from(number) % servers.len()]).await?,
+        };
+        client.sync().await?;
+        Ok(client)
+    }
+}
+
+impl Armed {
+    async fn new(servers: &Servers, load: Load) -> Result<Self> {
+        let (deadline, holders, (arming, mut armed)) =
+            (watch::Sender::new(None), Arc::default(), mpsc::channel(1));
+        let (mut callers, mut clients) = (JoinSet::new(), Vec::new());
+        for index in (load.part..load.clients.min(load.callers)).step_by(load.parts.into()) {
+            let client = servers.client(index).await?;
+            for number in (index..load.callers).step_by(load.clients.into()) {
+                let (client, load, holders) = (client.clone(), load.clone(), Arc::clone(&holders));
+                callers.spawn(
+                    Caller {
+                        client,
+                        number,
+                        load,
+                        holders,
+                        arming: Some(arming.clone()),
+                        deadline: deadline.subscribe(),
+                        calls: 0,
+                    }
+                    .run(),
+                );
+            }
+            clients.push(client);
+        }
+        drop(arming);
+        armed.recv().await;
+        Ok(Self { callers, deadline, clients })
+    }
+
+    async fn run(self, seconds: f64) -> Result<(u64, f64)> {
+        let began = Instant::now();
+        self.deadline.send_replace(Some(began + Duration::from_secs_f64(seconds)));
+        let calls = self.callers.join_all().await.into_iter().sum::<Result<_>>()?;
+        let took = began.elapsed().as_secs_f64();
+        futures::future::try_join_all(self.clients.iter().map(Client::close)).await?;
+        Ok((calls, took))
+    }
+}
