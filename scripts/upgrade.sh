@@ -13,6 +13,9 @@ python3 tests/interop/upgrade.py --old "$old/quorate" --new $new/quorate --with-
 echo '== locks, elections and queues that are shared with the last release, Curator and kazoo =='
 "${PYTHON:-python3}" tests/interop/shared_paths.py $new/quorate --old "$old/contender" --new $new/contender
 
+echo '== a semaphore, a counter and a bounded queue during a rollout =='
+"${PYTHON:-python3}" tests/interop/shared_rations.py --old "$old" --new $new
+
 for kind in members custom seeds; do
     echo "== embedded servers with a machine: $kind =="
     python3 tests/interop/upgrade_embedded.py --old "$old/writing_server" --new $new/writing_server --kind $kind

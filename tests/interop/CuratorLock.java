@@ -8,10 +8,12 @@ import org.apache.curator.framework.recipes.leader.LeaderSelector;
 import org.apache.curator.framework.recipes.leader.LeaderSelectorListenerAdapter;
 import org.apache.curator.framework.recipes.locks.InterProcessMutex;
 import org.apache.curator.framework.recipes.locks.InterProcessReadWriteLock;
+import org.apache.curator.framework.recipes.locks.InterProcessSemaphoreV2;
 import org.apache.curator.retry.RetryForever;
+import org.apache.zookeeper.CreateMode;
 
 /**
- * Uses one of Curator's recipes for shared_lock.py and shared_paths.py: {@code SERVERS PATH [lock|read|write|lead]}. Each line of the
+ * Uses one of Curator's recipes for shared_lock.py and shared_paths.py: {@code SERVERS PATH [lock|read|write|lead|rations]}. Each line of the
  * input is a command, and is answered with {@code true} or {@code false}.
  */
 public class CuratorLock {
@@ -22,6 +24,18 @@ public class CuratorLock {
         var commands = new BufferedReader(new InputStreamReader(System.in));
         if (recipe.equals("lead")) {
             lead(client, arguments[1], commands);
+        }
+        if (recipe.equals("rations")) {
+            // Each line takes one of the three permits of the tool `contender`, and returns it.
+            var semaphore = new InterProcessSemaphoreV2(client, arguments[1] + "/semaphore", 3);
+            while (commands.readLine() != null) {
+                var lease = semaphore.acquire();
+                var mark = client.create().creatingParentsIfNeeded().withMode(CreateMode.EPHEMERAL_SEQUENTIAL).forPath(arguments[1] + "/holders/c");
+                var holders = client.getChildren().forPath(arguments[1] + "/holders").size();
+                client.delete().forPath(mark);
+                lease.close();
+                System.out.println(holders <= 3);
+            }
         }
         InterProcessMutex lock = switch (recipe) {
             case "read" -> new InterProcessReadWriteLock(client, arguments[1]).readLock();
