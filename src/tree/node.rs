@@ -3,7 +3,7 @@ use std::sync::Arc;
 
 use bytes::{Buf as _, BufMut as _, Bytes};
 
-use crate::types::{Lifetime, SessionId, Stat, Ttl, WallTime, Zxid};
+use crate::types::{ChildCursor, Lifetime, SessionId, Stat, Ttl, WallTime, Zxid};
 
 use super::children::Children;
 use super::ids::AclId;
@@ -15,6 +15,11 @@ pub(super) use super::ids::NodeId;
 /// reserved nodes such as `/zookeeper`. As in ZooKeeper, reserved nodes do not advance the parent's counter of created
 /// children: the first sequential child of the root has sequence number 0.
 pub(super) const FIRST_ORDINAL: u64 = 2;
+
+/// Returns the cursor for a page that begins with the child with this sequence number, or with the next one.
+pub(crate) const fn cursor_before(number: u64) -> ChildCursor {
+    ChildCursor::new(number.saturating_add(FIRST_ORDINAL - 1))
+}
 
 /// The lifetime of a node, with the data that determines when the node is removed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

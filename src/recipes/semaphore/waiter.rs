@@ -13,7 +13,8 @@ use super::super::recheck::INTERVAL;
 use super::super::wait_span::WaitSpan;
 use super::Semaphore;
 use crate::client::{ClientError, WatchItem, WatchStream};
-use crate::types::{ChildCursor, ErrorCode, Read, ReadResult, WatchEvent, WatchEventKind, Zxid};
+use crate::tree::cursor_before;
+use crate::types::{ErrorCode, Read, ReadResult, WatchEvent, WatchEventKind, Zxid};
 
 /// The marker in the node names of all waiters, also of Curator's.
 const WAITER: NameMarkers = &["-lock-"];
@@ -24,13 +25,14 @@ const FRONT: usize = 16;
 /// How many names a waiter reads at once.
 const PAGE: u32 = 2 * FRONT as u32;
 
+/// Among how many of the preceding numbers a waiter looks for the previous one.
+const NEAR: u32 = 4;
+
 /// A waiter's view of its semaphore.
 struct Standing {
     leases: usize,
     /// How many waiters are in front, or more.
     in_front: usize,
-    /// The names of those, if they fit on the line's first page.
-    names: Option<Vec<Box<str>>>,
     /// The last change that the numbers include.
     through: Zxid,
 }
@@ -43,50 +45,44 @@ pub(super) async fn wait_for_room(semaphore: &Semaphore, place: &Place) -> Resul
     while !standing.has_room(*permits) {
         span.get_or_insert_with(|| WaitSpan::begin(client, path));
         if standing.in_front >= front {
-            within(client, INTERVAL, wait_for_others(semaphore, standing.names.take(), own, front)).await?;
+            // With many free permits, there is room long before the waiter reaches the front.
+            let distance = permits.saturating_sub(standing.leases).max(front);
+            within(client, INTERVAL, wait_for_others(semaphore, own, distance)).await?;
         } else if let Some(changes) = &mut changes {
             within(client, INTERVAL, standing.follow(semaphore, changes, own)).await?;
+        } else {
+            changes = Some(client.watch(path).recursive().await?);
         }
-        // The watch is sent before the read, so it misses nothing.
-        let is_at_front = standing.in_front < front;
-        let watch = async {
-            if is_at_front && changes.is_none() {
-                changes = Some(client.watch(path).recursive().await?);
-            }
-            Ok(())
-        };
-        ((), standing) = try_join(watch, Standing::read(semaphore, place, own)).await?;
+        standing = Standing::read(semaphore, place, own).await?;
     }
     Ok(())
 }
 
-/// Waits until the waiter `front` places ahead has left. That one may be paused, so also returns once the previous waiter has left.
-async fn wait_for_others(
-    semaphore: &Semaphore,
-    names: Option<Vec<Box<str>>>,
-    own: u64,
-    front: usize,
-) -> Result<(), ClientError> {
+/// Waits until the waiter `distance` places ahead has left. That one may be paused, so also returns once the previous waiter has left.
+async fn wait_for_others(semaphore: &Semaphore, own: u64, distance: usize) -> Result<(), ClientError> {
     let Semaphore { client, line, .. } = semaphore;
-    let mut names = names.unwrap_or_default();
-    if names.is_empty() {
-        // A child's position is its sequence number.
-        let after = Some(ChildCursor::new(own.saturating_sub(PAGE.into())));
-        if let ReadResult::ChildrenPage { names: nearest, .. } =
-            client.read(Read::ChildrenPage { path: line.into(), after, limit: PAGE }).await?
-        {
-            names = nearest;
+    let names_from = async |number: u64, limit| {
+        let after = Some(cursor_before(number));
+        match client.read(Read::ChildrenPage { path: line.into(), after, limit }).local().await? {
+            ReadResult::ChildrenPage { names, .. } => Ok(names),
+            _ => Err(ClientError::UnexpectedAnswer),
         }
-    }
-    if before(&names, own).len() < front {
+    };
+    let (mut names, near) = try_join(
+        names_from(own.saturating_sub(distance as u64), 1),
+        names_from(own.saturating_sub(NEAR.into()), NEAR),
+    )
+    .await?;
+    names.extend(near);
+    if before(&names, own).is_empty() {
         names = super::names(client, line).await?;
     }
     let in_front = before(&names, own);
-    let Some((ahead, previous)) = in_front.iter().rev().nth(front - 1).zip(in_front.last()) else {
+    let Some((ahead, previous)) = in_front.get(in_front.len().saturating_sub(distance)).zip(in_front.last())
+    else {
         return Ok(());
     };
     let (ahead, previous) = (line.child(ahead), line.child(previous));
-    drop(names);
     select(pin!(wait_until_deleted(client, &ahead)), pin!(wait_until_deleted(client, &previous)))
         .await
         .factor_first()
@@ -99,7 +95,7 @@ fn before(names: &[Box<str>], own: u64) -> Vec<&str> {
 }
 
 impl Standing {
-    /// Reads both numbers at one point in time.
+    /// Reads both numbers at one point in time. The server has applied the waiter's node, so the read need not wait for the client's writes.
     async fn read(semaphore: &Semaphore, place: &Place, own: u64) -> Result<Self, RecipeError> {
         let Semaphore { client, line, leases, .. } = semaphore;
         let reads = vec![
@@ -107,7 +103,7 @@ impl Standing {
             Read::Exists { path: leases.into() },
             Read::Exists { path: place.path().into() },
         ];
-        let ReadResult::Multi(results) = client.read(Read::Multi(reads)).await? else {
+        let ReadResult::Multi(results) = client.read(Read::Multi(reads)).local().await? else {
             return Err(ClientError::UnexpectedAnswer.into());
         };
         let (names, line, leases) = match <[_; 3]>::try_from(results) {
@@ -131,7 +127,6 @@ impl Standing {
         Ok(Self {
             leases: leases.map_or(0, |leases| leases.num_children.unsigned_abs() as usize),
             in_front,
-            names: is_on_page.then_some(names),
             through: leases.map_or(Zxid::ZERO, |leases| leases.pzxid).max(line.pzxid),
         })
     }

@@ -75,6 +75,25 @@ fn saturated_semaphore_keeps_its_permits_in_use() {
 }
 
 #[test]
+fn waiter_misses_no_release_while_its_client_is_writing() {
+    check(async |world, clients| {
+        let work = async |client| {
+            for _ in 0..5 {
+                Semaphore::new(client, "/limit", 3)
+                    .unwrap()
+                    .acquire()
+                    .await
+                    .unwrap()
+                    .release()
+                    .await
+                    .unwrap();
+            }
+        };
+        within(world, 2_000, join_all(callers(clients, 30).map(work))).await;
+    });
+}
+
+#[test]
 fn paused_waiter_keeps_only_its_own_permit() {
     check(async |world, clients| {
         let semaphore = Semaphore::new(&clients[0], "/limit", 3).unwrap();
