@@ -1,3 +1,4 @@
+use std::borrow::Cow;
 use std::fmt;
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
@@ -132,6 +133,11 @@ impl Serialize for ChildNames {
 
 impl<'de> Deserialize<'de> for ChildNames {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        Vec::<Box<str>>::deserialize(deserializer).map(Self::from)
+        /// Borrows from the input where it can, which saves an allocation for each name.
+        #[derive(Deserialize)]
+        #[serde(transparent)]
+        struct Name<'a>(#[serde(borrow)] Cow<'a, str>);
+
+        Ok(Vec::<Name<'de>>::deserialize(deserializer)?.into_iter().map(|Name(name)| name).collect())
     }
 }
