@@ -80,6 +80,22 @@ pub(crate) struct Listed {
 }
 
 /// The calls to the server. Each blocks until it is answered. Paths are relative to the chroot.
+/// A request for the children of a node.
+pub(crate) struct PendingListing {
+    path: String,
+    reply: PendingReply,
+}
+
+impl PendingListing {
+    pub(crate) fn wait(self) -> Result<Listed, CallError> {
+        let Children2Response { children, stat } =
+            self.reply.record().map_err(|code| refused(&self.path, code))?;
+        let mut children = Vec::from(children);
+        children.sort();
+        Ok(Listed { children, stat })
+    }
+}
+
 impl Client {
     pub(crate) fn has_chroot(&self) -> bool {
         !self.connect.chroot.is_root()
@@ -109,12 +125,13 @@ impl Client {
 
     /// Returns the sorted names of the node's children, and its stat.
     pub(crate) fn children(&self, path: &str, watch: bool) -> Result<Listed, CallError> {
+        self.request_children(path, watch)?.wait()
+    }
+
+    /// Like [`children`](Self::children), but does not wait for the answer.
+    pub(crate) fn request_children(&self, path: &str, watch: bool) -> Result<PendingListing, CallError> {
         let request = ReadRequest { path: self.to_server_path(path)?, watch };
-        let Children2Response { children, stat } =
-            self.submit(RequestBody::GetChildren2(request)).record().map_err(|code| refused(path, code))?;
-        let mut children = Vec::from(children);
-        children.sort();
-        Ok(Listed { children, stat })
+        Ok(PendingListing { path: path.to_owned(), reply: self.submit(RequestBody::GetChildren2(request)) })
     }
 
     /// Creates a node. Returns its path, which ends with the sequence number if the node is sequential.

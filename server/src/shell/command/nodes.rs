@@ -1,4 +1,3 @@
-use std::collections::VecDeque;
 use std::io::Write as _;
 
 use base64::Engine as _;
@@ -14,6 +13,8 @@ use crate::shell::error::{CommandError, client_message};
 
 /// How many deletions are in progress at a time, unless -b sets another number.
 const DEFAULT_BATCH: i32 = 1000;
+/// How many nodes a recursive command lists before it needs their children.
+const LISTED_AHEAD: usize = 128;
 /// The longest time to live, in milliseconds: ZooKeeper keeps it in five bytes.
 const MAX_TTL: i64 = 0xff_ffff_ffff;
 
@@ -66,16 +67,10 @@ pub(super) fn delete_all(call: &mut CommandCall<'_>) -> CommandResult {
     let batch_size = usize::try_from(call.number("b", DEFAULT_BATCH)?).unwrap_or_default();
     let top = call.arg(0).to_owned();
     let mut paths = Vec::new();
-    let mut queue = VecDeque::from([top]);
-    while let Some(path) = queue.pop_front() {
-        match call.client.children(&path, false) {
-            Ok(found) => queue.extend(found.children.iter().map(|name| child_path(&path, name))),
-            // Another client has deleted the node in the meantime.
-            Err(error) if error.code() == Some(KeeperCode::NO_NODE) && !paths.is_empty() => {}
-            Err(error) => return Err(error.into()),
-        }
-        paths.push(path);
-    }
+    visit(call, &top, false, |_, path| {
+        paths.push(path.to_owned());
+        Ok(())
+    })?;
     paths.reverse();
     // The root and the reserved `/zookeeper` subtree cannot be deleted. Below a chroot, that name is not reserved.
     let is_reserved = |path: &str| path == "/zookeeper" || path.starts_with("/zookeeper/");
@@ -170,22 +165,24 @@ pub(super) fn visit(
     // List the children first, so that nothing is printed if `top` does not exist.
     let first = call.client.children(top, watch)?;
     visitor(call, top)?;
-    let mut stack = vec![(top.to_owned(), Some(first))];
-    while let Some((path, listed)) = stack.pop() {
-        let found = match listed {
-            Some(found) => found,
-            None => match call.client.children(&path, watch) {
-                Ok(found) => found,
-                // Another client has deleted the node in the meantime.
-                Err(error) if error.code() == Some(KeeperCode::NO_NODE) => continue,
-                Err(error) => return Err(error.into()),
-            },
-        };
-        let children: Vec<String> = found.children.iter().map(|name| child_path(&path, name)).collect();
+    let (mut stack, mut listed) = (Vec::new(), Some((top.to_owned(), first.children)));
+    while let Some((path, names)) = listed.take() {
+        let children: Vec<String> = names.iter().map(|name| child_path(&path, name)).collect();
         for child in &children {
             visitor(call, child)?;
         }
         stack.extend(children.into_iter().rev().map(|child| (child, None)));
+        for (path, request) in stack.iter_mut().rev().take(LISTED_AHEAD) {
+            request.get_or_insert_with(|| call.client.request_children(path, watch));
+        }
+        if let Some((path, Some(request))) = stack.pop() {
+            listed = match request?.wait() {
+                Ok(found) => Some((path, found.children)),
+                // Another client has deleted the node in the meantime.
+                Err(error) if error.code() == Some(KeeperCode::NO_NODE) => Some((path, Vec::new())),
+                Err(error) => return Err(error.into()),
+            };
+        }
     }
     Ok(())
 }
