@@ -9,9 +9,9 @@ use super::super::place::{Place, if_readable};
 use super::super::{Guard, RecipeError};
 use super::Queue;
 use super::crashes::History;
-use super::dispatcher::Request;
 use super::entry::Entry;
 use super::item::Claim;
+use super::request::Request;
 use crate::client::{ClientError, Multi};
 use crate::types::{Condition, CreateMode, ExpectedVersion};
 

@@ -7,7 +7,8 @@ use std::time::Duration;
 use parking_lot::Mutex;
 
 use super::Queue;
-use super::dispatcher::{Dispatcher, Requests};
+use super::dispatcher::Dispatcher;
+use super::request::Requests;
 use crate::types::{Time, ZnodePath};
 
 /// A pool logs at most this many failures in each period.
