@@ -34,7 +34,7 @@ struct Additions {
     counter: Counter,
     /// Those that no round has taken yet.
     waiting: Mutex<Vec<Weak<Addition>>>,
-    /// The update that is under way.
+    /// The update that is in progress.
     round: Mutex<Option<WeakShared<BoxFuture<'static, ()>>>>,
 }
 
@@ -103,7 +103,7 @@ impl Counter {
 }
 
 impl Additions {
-    /// Returns the round that is under way, or a new one.
+    /// Returns the round that is in progress, or a new one.
     fn round(self: &Arc<Self>) -> Round {
         let mut round = self.round.lock();
         round.as_ref().and_then(WeakShared::upgrade).unwrap_or_else(|| {
