@@ -139,7 +139,8 @@ impl Additions {
             {
                 let sum = number.clone().and_then(|number| number.checked_add(amount).ok_or_else(overflow));
                 if let Ok(sum) = sum {
-                    (number, is_changed) = (Ok(sum), true);
+                    number = Ok(sum);
+                    is_changed = true;
                 }
                 sums.push(sum);
             }

@@ -114,7 +114,8 @@ impl DoubleBarrier {
             first.members.extend(
                 sorted(&names, MEMBER).into_iter().map(|(number, name)| (number, self.path.child(name))),
             );
-            (first.barrier_created, after) = (stat.czxid, next);
+            first.barrier_created = stat.czxid;
+            after = next;
             if first.members.len() >= 2 || after.is_none() {
                 break;
             }

@@ -88,7 +88,8 @@ impl Caller {
                 let (mut after, mut count) = (Some(Box::default()), 0);
                 while let Some(name) = after {
                     let page = client.entries(shared).after(name).await?;
-                    (after, count) = (page.next, count + page.entries.len());
+                    count += page.entries.len();
+                    after = page.next;
                 }
                 ensure!(count == size)
             }),
