@@ -24,7 +24,6 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 pub(super) struct MachineLog {
     last: BTreeMap<String, MachineStatus>,
     next_check: Time,
-    lacks_verdict: bool,
 }
 
 impl Driver {
@@ -81,21 +80,9 @@ impl Driver {
         queries.into_iter().for_each(|query| self.peer.count_query(query));
     }
 
-    /// Logs a start without a verdict, the versions that have taken effect, and the machines with new slow calls.
+    /// Logs the versions that have taken effect, and the machines with new slow calls.
     pub(super) fn log_machines(&mut self, now: Now) {
         let (log, server) = (&mut self.machine_log, self.server);
-        let lacks_verdict = self.peer.serves_without_verdict();
-        match (std::mem::replace(&mut log.lacks_verdict, lacks_verdict), lacks_verdict) {
-            (false, true) => tracing::warn!(
-                %server,
-                "this server is accepting clients although its state machines have not been verified, because the comparison took \
-                 over a minute. It will be compared again, and will stop if its state has diverged"
-            ),
-            (true, false) => {
-                tracing::info!(%server, "this server's state machines have now been compared with a quorum's")
-            }
-            _ => {}
-        }
         if now.time < log.next_check {
             return;
         }

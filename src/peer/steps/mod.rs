@@ -5,7 +5,8 @@
 //! | `protocol` | the main loop; messages, and the outputs of the election and of ZAB |
 //! | `deliver` | committed transactions |
 //! | `leader_link` | requests to the leader, and its replies |
-//! | `serving`, `not_serving` | what a server does while it has a leader; which requests it has capacity for; why it accepts no clients |
+//! | `serving` | what a server does while it has a leader; which requests it has capacity for |
+//! | `diagnosis`, `not_serving`, `outage` | why it accepts no clients, and when that is a problem |
 //! | `lag` | whether a learner is too far behind to serve, or cannot write |
 //! | `kept_clients` | how clients stay connected between two leaders |
 //! | `old_servers` | how servers that are too old are kept out |
@@ -13,11 +14,13 @@
 //! `comparison/steps` and `machines/answers` do the same for their own modules.
 
 mod deliver;
+mod diagnosis;
 mod kept_clients;
 mod lag;
 mod leader_link;
 mod not_serving;
 mod old_servers;
+mod outage;
 mod protocol;
 mod serving;
 
@@ -25,7 +28,8 @@ pub(super) use kept_clients::{KeptClients, LeaderEpoch};
 pub(super) use lag::Lag;
 pub(super) use not_serving::Attempts;
 pub(super) use old_servers::OldServers;
+pub(super) use outage::Outage;
 pub(super) use protocol::PendingNotices;
 
 pub(crate) use deliver::{DecodedEntries, level_of_entry};
-pub(crate) use not_serving::{NotServing, Progress};
+pub use not_serving::NotServing;

@@ -6,9 +6,14 @@ use crate::types::ServerId;
 
 use super::super::EnsembleProblem;
 
-/// Why a server accepts no clients. Its readiness check, its problems, its metrics and its log all give this reason.
+/// Why a server accepts no clients, as a message for its operator.
 #[derive(Clone, PartialEq, Eq, Debug, Error)]
-pub(crate) enum NotServing {
+#[error(transparent)]
+pub struct NotServing(pub(in crate::peer) Reason);
+
+/// A server's readiness check, its problems, its metrics and its log all give this reason.
+#[derive(Clone, PartialEq, Eq, Debug, Error)]
+pub(in crate::peer) enum Reason {
     #[error(
         "this server is not a member; if it was removed from the ensemble, either stop it, add it back, or move its data aside"
     )]
@@ -23,6 +28,13 @@ pub(crate) enum NotServing {
         .missing.facts()
     )]
     MayHaveLostData { missing: MissingVoters, cause: String },
+    /// There is no leader, and this server neither has data nor may bootstrap an ensemble.
+    #[error(
+        "{}. This server's storage is empty, so it waits for a leader that has the data. If the ensemble is new, allow it to be \
+         bootstrapped: with `may_found`, `PeerConfig::set_founds_when_all_are_new` or, for the `quorate` binary, a file `initialize`",
+        .0.facts()
+    )]
+    Empty(MissingVoters),
     /// There is no leader, because this server cannot count the voters that have lost acknowledged writes.
     #[error(
         "{}. An attempt to lead failed, because acknowledged writes are missing on {}. Start any voters that are down. If all voters \
@@ -77,13 +89,13 @@ pub(in crate::peer) struct Attempts {
 
 /// How far a server has come on its way to serving.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Progress {
+pub(in crate::peer) struct Progress {
     /// Grows whenever the server begins to synchronise a learner, or begins to serve.
-    pub(crate) steps: u64,
+    pub(in crate::peer) steps: u64,
     /// Whether its leader has begun to synchronise it. The first data can take long to arrive.
-    pub(crate) is_being_synchronised: bool,
+    pub(in crate::peer) is_being_synchronised: bool,
     /// The server that this one is joining, if it reports that it is an established leader.
-    pub(crate) established_leader: Option<ServerId>,
+    pub(in crate::peer) established_leader: Option<ServerId>,
 }
 
 impl Attempts {
@@ -108,14 +120,15 @@ impl Attempts {
     }
 }
 
-impl NotServing {
+impl Reason {
     /// Returns whether the server is in an election.
-    pub(crate) const fn is_looking(&self) -> bool {
+    pub(in crate::peer) const fn is_looking(&self) -> bool {
         matches!(
             self,
             Self::NotAMember
                 | Self::NoLeader(_)
                 | Self::MayHaveLostData { .. }
+                | Self::Empty(_)
                 | Self::VotersLostWrites { .. }
                 | Self::OtherData(..)
                 | Self::ReplayDiffers(_)
@@ -123,34 +136,17 @@ impl NotServing {
     }
 
     /// Returns whether the server is trying to lead or to join a leader, or is between such an attempt and the next election.
-    pub(crate) const fn is_attempt(&self) -> bool {
+    pub(in crate::peer) const fn is_attempt(&self) -> bool {
         matches!(self, Self::Elected | Self::Joining(_) | Self::AwaitsDisk)
     }
 
-    /// Returns the label for metrics.
-    pub(crate) const fn label(&self) -> &'static str {
-        match self {
-            Self::NotAMember => "not_a_member",
-            Self::NoLeader(_)
-            | Self::MayHaveLostData { .. }
-            | Self::VotersLostWrites { .. }
-            | Self::ReplayDiffers(_)
-            | Self::AttemptsFail => "no_leader",
-            Self::OtherData(..) => "other_data",
-            Self::AwaitsDisk => "disk",
-            Self::Elected | Self::Joining(_) => "synchronising",
-            Self::LargeFramesLost(_) => "large_frames_lost",
-            Self::FarBehind => "far_behind",
-            Self::ComparesMachines | Self::StateDisputed => "comparing_machines",
-        }
-    }
-
     /// Returns the problem to report if this reason lasts.
-    pub(crate) fn problem(&self) -> Option<EnsembleProblem> {
+    pub(in crate::peer) fn problem(&self) -> Option<EnsembleProblem> {
         match self {
             Self::NotAMember
             | Self::NoLeader(_)
             | Self::MayHaveLostData { .. }
+            | Self::Empty(_)
             | Self::VotersLostWrites { .. }
             | Self::AttemptsFail
             | Self::FarBehind
@@ -160,6 +156,27 @@ impl NotServing {
             Self::OtherData(..) | Self::AwaitsDisk | Self::LargeFramesLost(_) => None,
             // These take long with a large state, and need no operator. If attempts keep failing, the reason is a different one.
             Self::Elected | Self::Joining(_) | Self::ComparesMachines => None,
+        }
+    }
+}
+
+impl NotServing {
+    /// Returns the label for metrics.
+    pub(crate) const fn label(&self) -> &'static str {
+        match self.0 {
+            Reason::NotAMember => "not_a_member",
+            Reason::NoLeader(_)
+            | Reason::MayHaveLostData { .. }
+            | Reason::Empty(_)
+            | Reason::VotersLostWrites { .. }
+            | Reason::ReplayDiffers(_)
+            | Reason::AttemptsFail => "no_leader",
+            Reason::OtherData(..) => "other_data",
+            Reason::AwaitsDisk => "disk",
+            Reason::Elected | Reason::Joining(_) => "synchronising",
+            Reason::LargeFramesLost(_) => "large_frames_lost",
+            Reason::FarBehind => "far_behind",
+            Reason::ComparesMachines | Reason::StateDisputed => "comparing_machines",
         }
     }
 }

@@ -278,7 +278,10 @@ fn first_leader_that_is_cut_off_does_not_take_its_followers_for_emptied() {
     create(&mut cluster, 1, "/a");
     cluster.isolate(sid(3));
     assert_eq!(serving(&mut cluster, &[1, 2, 3]), [1, 2]);
-    assert_eq!(problems(&cluster, 3), []);
+    assert!(
+        matches!(problems(&cluster, 3)[..], [EnsembleProblem::NotServing { .. }]),
+        "only its outage is a problem"
+    );
 }
 
 #[test]

@@ -1,0 +1,135 @@
+//! Finds out why a server accepts no clients, and reports that if it lasts.
+
+use crate::consensus::Founders;
+use crate::election::MissingVoters;
+use crate::machine::MachineError;
+use crate::types::{Now, Time, Zxid};
+
+use super::super::{EnsembleProblem, Peer, logging};
+use super::not_serving::{NotServing, Progress, Reason};
+use super::outage::Outage;
+
+/// # Readiness
+impl Peer {
+    /// Returns why the server accepts no clients, or `None` if it does. Use this for a readiness check. If an outage lasts for ten
+    /// seconds, the peer also logs its reason, and adds it to its [`problems`](Self::problems).
+    #[must_use]
+    pub fn why_not_serving(&self, now: Now) -> Option<NotServing> {
+        self.reason(now.time).map(NotServing)
+    }
+
+    pub(in crate::peer) fn outage_problem(&self, now: Time) -> Option<EnsembleProblem> {
+        if self.outage.as_ref()?.is_lasting(now) { self.reason(now)?.problem() } else { None }
+    }
+
+    /// Logs what an operator should know. Runs at the end of each step.
+    pub(in crate::peer) fn report(&mut self) {
+        let (now, server) = (self.core.now.time, self.core.config.server);
+        if let Some(members) = self.core.poll_differing_members(now) {
+            logging::members_differ(server, &members);
+        }
+        if self.lacks_verdict != self.serves_without_verdict() {
+            self.lacks_verdict = !self.lacks_verdict;
+            logging::verdict(server, self.lacks_verdict);
+        }
+        let Some(reason) = self.current_reason(now) else {
+            self.outage = None;
+            return;
+        };
+        let progress = self.progress(now);
+        let outage = self.outage.get_or_insert_with(|| Outage::begin(now, &reason));
+        outage.observe(now, &reason, progress);
+        if !outage.take_warning(now) {
+            return;
+        }
+        match self.reason(now) {
+            // A replica with seeds logs what it waits for by itself, with addresses and with advice of its own.
+            Some(Reason::NoLeader(_) | Reason::AttemptsFail | Reason::OtherData(..) | Reason::NotAMember)
+                if self.core.config.has_seeds => {}
+            Some(reason) => logging::not_serving(server, &reason),
+            None => {}
+        }
+    }
+
+    /// While the attempts to lead or to join keep failing, the reason is that failure, and not the stage of the current attempt.
+    fn reason(&self, now: Time) -> Option<Reason> {
+        let reason = self.current_reason(now)?;
+        let is_stalled =
+            reason.is_attempt() && self.outage.as_ref().is_some_and(|outage| outage.is_stalled(now));
+        Some(if is_stalled { self.why_attempts_fail() } else { reason })
+    }
+
+    /// Returns why this server accepts no clients at this moment.
+    fn current_reason(&self, now: Time) -> Option<Reason> {
+        if self.accepts_clients() {
+            return None;
+        }
+        let protocol = &self.core.protocol;
+        Some(match (protocol.leader(), protocol.leader_link_problem(now)) {
+            (None, _) => self.why_without_leader(now),
+            (_, Some(problem)) => Reason::LargeFramesLost(problem),
+            _ if self.serving.lag.is_far() => Reason::FarBehind,
+            _ if self.keeper.comparison.startup.is_disputed() => Reason::StateDisputed,
+            _ if self.is_serving() && self.awaits_verdict() => Reason::ComparesMachines,
+            (Some(leader), _) if leader == self.core.config.server => Reason::Elected,
+            (Some(leader), _) => Reason::Joining(leader),
+        })
+    }
+
+    fn why_without_leader(&self, now: Time) -> Reason {
+        let protocol = &self.core.protocol;
+        let is_member = self.core.members.in_effect().member(self.core.config.server).is_some();
+        match (protocol.missing_voters(), protocol.founding_problem(now)) {
+            (Some(missing), Some(problem)) => Reason::OtherData(missing, problem),
+            // A server without data can still be a guest.
+            _ if !is_member && protocol.zab().durable_tip() > Zxid::ZERO => Reason::NotAMember,
+            (Some(missing), None) => match self.loss_of_data(&missing) {
+                Some(loss) => loss,
+                None if self.waits_for_data() => Reason::Empty(missing),
+                None => Reason::NoLeader(missing),
+            },
+            (None, _) => Reason::AwaitsDisk,
+        }
+    }
+
+    /// Returns whether this is a voter without data that no answer of the others would let bootstrap an ensemble.
+    fn waits_for_data(&self) -> bool {
+        let (config, zab) = (&self.core.config, self.core.protocol.zab());
+        matches!(config.founding.founders, Founders::Nobody | Founders::Declared)
+            && !config.has_seeds
+            && zab.is_voter()
+            && zab.may_have_lost_data()
+            && zab.durable_tip() == Zxid::ZERO
+    }
+
+    /// Returns the likely reason why attempts to lead or to join a leader keep failing.
+    fn why_attempts_fail(&self) -> Reason {
+        // Between two elections, no voter is known to be missing.
+        let missing = MissingVoters::default();
+        self.loss_of_data(&missing).unwrap_or(Reason::AttemptsFail)
+    }
+
+    /// Returns the reason for having no leader if this server, or another voter, is known to have lost data or to have replayed it wrongly.
+    fn loss_of_data(&self, missing: &MissingVoters) -> Option<Reason> {
+        if let Some(error @ MachineError::ReplayDiffers { .. }) =
+            self.keeper.comparison.startup.unconfirmed_error()
+        {
+            return Some(Reason::ReplayDiffers(error.clone()));
+        }
+        if let Some(cause) = self.core.protocol.cause_of_loss() {
+            return Some(Reason::MayHaveLostData { missing: missing.clone(), cause: cause.to_owned() });
+        }
+        let servers = self.attempts.with_lost_writes();
+        (!servers.is_empty())
+            .then(|| Reason::VotersLostWrites { missing: missing.clone(), servers: servers.to_vec() })
+    }
+
+    fn progress(&self, now: Time) -> Progress {
+        let protocol = &self.core.protocol;
+        Progress {
+            steps: self.attempts.steps(),
+            is_being_synchronised: protocol.zab().has_begun_sync(),
+            established_leader: protocol.established_leader(now),
+        }
+    }
+}
