@@ -11,9 +11,10 @@ use std::time::Duration;
 
 use futures::executor::block_on;
 use peak_alloc::PeakAlloc;
+use quorate::consensus::StorageTask;
 use quorate::machine::{Context, Machine, Machines};
-use quorate::peer::{Ensemble, Input, Output, Peer, PeerConfig, PeerEvent, StateRestore};
-use quorate::storage::{MemoryStorage, Storage};
+use quorate::peer::{Ensemble, Input, Output, Peer, PeerConfig, PeerEvent};
+use quorate::storage::{MemoryStorage, Storage, perform};
 use quorate::types::{ClusterId, Now, ServerId, Time, WallTime};
 use serde::{Deserialize, Serialize};
 
@@ -96,12 +97,7 @@ impl Server {
         let mut config = PeerConfig::new(ClusterId::new(1), id, members, seed);
         config.set_machines(Machines::new().with::<Values>("values"));
         let recovered = block_on(disk.recover()).expect("the storage works");
-        let state = recovered.snapshot.map(|zxid| {
-            let whole = block_on(disk.read_snapshot(zxid, 0, 1 << 30)).expect("the storage works");
-            let mut restore = StateRestore::new(&config);
-            restore.feed(&whole).and_then(|()| restore.finish()).expect("the snapshot is valid")
-        });
-        let peer = Peer::new(config, recovered, state, now).expect("the configuration is valid");
+        let peer = Peer::new(config, recovered, None, now).expect("the configuration is valid");
         Self { peer, disk, costs: Costs::default() }
     }
 
@@ -116,20 +112,14 @@ impl Server {
 
     fn drain(&mut self, own: ServerId, inputs: &mut VecDeque<(ServerId, Input)>) {
         while let Some(output) = self.peer.poll_output() {
-            match output {
-                Output::Send { to, message, .. } => {
+            match StorageTask::try_from(output) {
+                Ok(task) => inputs
+                    .push_back((own, block_on(perform(&self.disk, task)).expect("the storage works").into())),
+                Err(Output::Send { to, message, .. }) => {
                     inputs.push_back((to, Input::Message { from: own, message }))
                 }
-                Output::Persist { id, batch } => {
-                    block_on(self.disk.write(batch)).expect("the storage works");
-                    inputs.push_back((own, Input::Persisted(id)));
-                }
-                Output::SaveSnapshot(chunk) => {
-                    inputs.push_back((own, Input::SnapshotSaved { zxid: chunk.zxid, offset: chunk.offset }));
-                    block_on(self.disk.save_snapshot(chunk)).expect("the storage works");
-                }
-                Output::Event(PeerEvent::SnapshotSaved { .. }) => self.costs.snapshots += 1,
-                _ => {}
+                Err(Output::Event(PeerEvent::SnapshotSaved { .. })) => self.costs.snapshots += 1,
+                Err(_) => {}
             }
         }
     }

@@ -1,117 +1,99 @@
-//! Brings the host's state up to date from the storage: the newest snapshot, and then the entries that the storage did not keep
-//! in memory.
+//! How a `Consensus` and a `Peer` read their storage at the start: first the newest snapshot, and then the committed entries that the
+//! storage did not keep in memory.
+//!
+//! Meanwhile a server sends only the claim that it has data. Without that claim, a majority of empty servers could take it for absent,
+//! and found a second ensemble.
 
-use std::collections::VecDeque;
-
-use bytes::BytesMut;
-
-use crate::election::Notification;
-use crate::types::{Lane, Lineage, LogEntry, Now, Recovered, ServerId, SnapshotChunk, Zxid};
+use crate::types::{EnsembleId, LogEntry, Recovered, ServerId, SnapshotChunk, Zxid};
 
 use super::founding::claim_while_loading;
-use super::io::Content;
-use super::running::Running;
-use super::snapshots::{self, CHUNK_LEN};
-use super::{ConsensusConfig, ConsensusError, ConsensusMessage, ConsensusOutput, StorageDone, StorageTask};
+use super::{StorageDone, StorageTask};
 
+/// How many bytes of the log are read at a time.
+const LOG_LEN: usize = 1 << 20;
+
+/// The reads of one start. Only one is in flight at a time.
 #[derive(Debug)]
-pub(super) struct Loading {
-    config: ConsensusConfig,
-    recovered: Recovered,
-    /// The snapshot that is being read, and its bytes so far.
-    snapshot: Option<(Zxid, BytesMut)>,
-    lineage: Lineage,
-    delivered: Zxid,
-    /// How many entries were delivered after the snapshot.
-    replayed: u64,
+pub(crate) struct Loading {
+    server: ServerId,
+    claim: Option<EnsembleId>,
+    chunk_len: usize,
+    /// The snapshot and the offset of its next chunk, until it is read.
+    snapshot: Option<(Zxid, u64)>,
+    /// The last entry that was read, or else the snapshot.
+    after: Zxid,
+    last: Zxid,
+}
+
+/// The next part of the stored state.
+#[derive(Debug)]
+pub(crate) enum Loaded {
+    Chunk(SnapshotChunk),
+    Entries(Vec<LogEntry>),
+}
+
+/// Data that the storage has reported, but does not return.
+#[derive(Debug)]
+pub(crate) enum Gap {
+    Snapshot { zxid: Zxid, offset: u64 },
+    Log { after: Zxid },
 }
 
 impl Loading {
-    pub(super) fn new(config: ConsensusConfig, recovered: Recovered) -> Self {
-        let snapshot = recovered.snapshot.map(|zxid| (zxid, BytesMut::new()));
-        Self { config, recovered, snapshot, lineage: Lineage::default(), delivered: Zxid::ZERO, replayed: 0 }
+    /// Prepares to read the snapshot in chunks of `chunk_len` bytes, and the log up to `last`.
+    pub(crate) fn new(server: ServerId, recovered: &Recovered, chunk_len: usize, last: Zxid) -> Self {
+        Self {
+            server,
+            claim: claim_while_loading(recovered),
+            chunk_len,
+            snapshot: recovered.snapshot.map(|zxid| (zxid, 0)),
+            after: recovered.snapshot.unwrap_or_default(),
+            last,
+        }
     }
 
-    pub(super) fn next_read(&self) -> Option<StorageTask> {
-        let (learner, after, limit) = (self.config.server, self.delivered, CHUNK_LEN);
-        match &self.snapshot {
-            Some((zxid, read)) => {
-                Some(StorageTask::ReadSnapshot { learner, zxid: *zxid, offset: read.len() as u64, limit })
+    /// Continues after `applied`, because the host has supplied the state up to there.
+    pub(crate) fn skip_to(&mut self, applied: Zxid) {
+        self.snapshot = None;
+        self.after = self.after.max(applied);
+    }
+
+    /// Returns the ensemble to claim in a [vote](crate::election::Notification::LOADING). Send that to each member at the start, and to each
+    /// server that asks for a vote.
+    pub(crate) fn claim_for(&self, to: ServerId) -> Option<EnsembleId> {
+        if to == self.server { None } else { self.claim }
+    }
+
+    /// Returns the next read, or `None` if everything is read.
+    pub(crate) fn next_read(&self) -> Option<StorageTask> {
+        match self.snapshot {
+            Some((zxid, offset)) => {
+                Some(StorageTask::ReadSnapshot { learner: self.server, zxid, offset, limit: self.chunk_len })
             }
-            None => (after < self.recovered.prev_log_zxid()).then_some(StorageTask::ReadLog { after, limit }),
-        }
-    }
-
-    /// Notifies all members that this server has data.
-    pub(super) fn announce(&self, outputs: &mut VecDeque<ConsensusOutput>) {
-        outputs.extend(self.config.members().into_iter().filter_map(|member| self.claim_for(member)));
-    }
-
-    /// Answers a request for a vote with the claim that this server has data.
-    pub(super) fn answer(&self, from: ServerId, message: &Content, outputs: &mut VecDeque<ConsensusOutput>) {
-        if matches!(message, Content::Vote { notification, .. } if notification.wants_answer) {
-            outputs.extend(self.claim_for(from));
-        }
-    }
-
-    fn claim_for(&self, to: ServerId) -> Option<ConsensusOutput> {
-        let ensemble = claim_while_loading(&self.recovered).filter(|_| to != self.config.server)?;
-        let claim = Content::Vote { ensemble: Some(ensemble), notification: Notification::LOADING };
-        Some(ConsensusOutput::Send { to, lane: Lane::Urgent, message: ConsensusMessage(claim) })
-    }
-
-    /// Handles the answer to the last read.
-    pub(super) fn handle(
-        &mut self,
-        done: StorageDone,
-        outputs: &mut VecDeque<ConsensusOutput>,
-    ) -> Result<(), ConsensusError> {
-        match (self.snapshot.take(), done) {
-            (Some((zxid, read)), StorageDone::SnapshotRead { chunk: Some(chunk), .. }) => {
-                self.add_chunk(read, &chunk, outputs).ok_or(ConsensusError::Snapshot(zxid))
-            }
-            (Some((zxid, _)), _) => Err(ConsensusError::Snapshot(zxid)),
-            (None, StorageDone::LogRead { entries, .. }) => self.replay(entries, outputs),
-            (None, _) => Err(ConsensusError::LogGap(self.delivered)),
-        }
-    }
-
-    pub(super) fn finish(self, now: Now) -> Running {
-        Running::new(&self.config, self.recovered, self.lineage, self.replayed, now)
-    }
-
-    fn add_chunk(
-        &mut self,
-        mut read: BytesMut,
-        chunk: &SnapshotChunk,
-        outputs: &mut VecDeque<ConsensusOutput>,
-    ) -> Option<()> {
-        let is_next = Some(chunk.zxid) == self.recovered.snapshot && chunk.offset == read.len() as u64;
-        read.extend_from_slice(&chunk.bytes);
-        if !chunk.last {
-            self.snapshot = Some((chunk.zxid, read));
-            return (is_next && !chunk.bytes.is_empty()).then_some(());
-        }
-        let (lineage, state) = snapshots::decode(read.freeze()).filter(|_| is_next)?;
-        (self.lineage, self.delivered) = (lineage, chunk.zxid);
-        outputs.push_back(ConsensusOutput::Restore { zxid: chunk.zxid, state });
-        Some(())
-    }
-
-    fn replay(
-        &mut self,
-        entries: Vec<LogEntry>,
-        outputs: &mut VecDeque<ConsensusOutput>,
-    ) -> Result<(), ConsensusError> {
-        let (before, last) = (self.delivered, self.recovered.prev_log_zxid());
-        let mut stored = Lineage::default();
-        self.recovered.epoch_ends.iter().for_each(|end| stored.push(*end));
-        for LogEntry { zxid, payload, .. } in entries {
-            if zxid <= last && stored.continues_with(self.delivered, zxid) {
-                (self.delivered, self.replayed) = (zxid, self.replayed + 1);
-                outputs.push_back(ConsensusOutput::Deliver { zxid, payload });
+            None => {
+                (self.after < self.last).then_some(StorageTask::ReadLog { after: self.after, limit: LOG_LEN })
             }
         }
-        if self.delivered > before { Ok(()) } else { Err(ConsensusError::LogGap(before)) }
+    }
+
+    /// Checks the answer to the last read. It must make progress, so that a faulty storage cannot keep a start in a loop.
+    pub(crate) fn handle(&mut self, done: StorageDone) -> Result<Loaded, Gap> {
+        match (self.snapshot, done) {
+            (Some((zxid, offset)), StorageDone::SnapshotRead { chunk: Some(chunk), .. })
+                if (chunk.zxid, chunk.offset) == (zxid, offset)
+                    && (chunk.last || !chunk.bytes.is_empty()) =>
+            {
+                self.snapshot =
+                    (!chunk.last).then(|| (zxid, offset.saturating_add(chunk.bytes.len() as u64)));
+                Ok(Loaded::Chunk(chunk))
+            }
+            (Some((zxid, offset)), _) => Err(Gap::Snapshot { zxid, offset }),
+            (None, StorageDone::LogRead { mut entries, .. }) => {
+                entries.retain(|entry| self.after < entry.zxid && entry.zxid <= self.last);
+                self.after = entries.last().ok_or(Gap::Log { after: self.after })?.zxid;
+                Ok(Loaded::Entries(entries))
+            }
+            (None, _) => Err(Gap::Log { after: self.after }),
+        }
     }
 }

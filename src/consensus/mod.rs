@@ -12,7 +12,8 @@
 // | `persist_queue` | batches the writes to the log |
 // | `acknowledged` | the record by which a leader recognises an older disk image |
 // | `voter_request` | when a `Consensus` starts a requested membership change |
-// | `loading`, `running`, `snapshots` | a `Consensus` while it reads its storage, and afterwards |
+// | `loading` | the reads at the start; a `Peer` makes the same |
+// | `restoring`, `running`, `snapshots` | a `Consensus` while it reads its storage, and afterwards |
 
 mod acknowledged;
 mod config;
@@ -24,6 +25,7 @@ mod logging;
 mod persist_queue;
 mod problem;
 mod protocol;
+mod restoring;
 mod role;
 mod running;
 mod snapshots;
@@ -40,13 +42,14 @@ use bytes::Bytes;
 use crate::types::{Now, Recovered, ServerId, Time, VoterList};
 use crate::zab::{MAX_PAYLOAD_LEN, Zab};
 
-use loading::Loading;
+use restoring::Restoring;
 use running::Running;
 
 pub(crate) use acknowledged::lost_entry;
-pub(crate) use founding::{Founders, FoundingPolicy, claim_while_loading, epoch_by_clock, other_voters};
+pub(crate) use founding::{Founders, FoundingPolicy, epoch_by_clock, other_voters};
 pub(crate) use health::is_about_health;
 pub(crate) use io::Content;
+pub(crate) use loading::{Gap, Loaded, Loading};
 pub(crate) use protocol::{Fatal, Notice, Notices, Protocol, ProtocolConfig, loss_to_report};
 
 pub use config::ConsensusConfig;
@@ -92,7 +95,7 @@ pub struct Consensus {
 
 #[derive(Debug)]
 enum Stage {
-    Loading(Box<Loading>),
+    Loading(Box<Restoring>),
     Running(Box<Running>),
     Halted,
 }
@@ -105,7 +108,7 @@ impl Consensus {
     /// Returns an error if the configuration is invalid.
     pub fn new(config: ConsensusConfig, recovered: Recovered, now: Now) -> Result<Self, ConsensusError> {
         config.validate()?;
-        let loading = Stage::Loading(Box::new(Loading::new(config, recovered)));
+        let loading = Stage::Loading(Box::new(Restoring::new(config, recovered)));
         let mut consensus = Self { stage: loading, outputs: VecDeque::new() };
         consensus.continue_loading(now);
         if let Stage::Loading(loading) = &consensus.stage {

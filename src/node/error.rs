@@ -12,10 +12,7 @@ pub enum NodeError {
     #[error("the storage failed: {0}")]
     Storage(#[from] StorageError),
     /// The snapshot in the storage cannot be restored. Nothing was changed.
-    #[error(
-        "the snapshot at {zxid} cannot be restored: {cause}; move that snapshot aside or, if the other servers have a quorum, move all \
-         of this server's data aside (for the `quorate` binary, with `quorate move-away`) so that it resynchronises from them"
-    )]
+    #[error("{}", Halt::Restore { zxid: *zxid, cause: cause.clone() })]
     Restore {
         /// The zxid of the snapshot.
         zxid: Zxid,
@@ -23,10 +20,7 @@ pub enum NodeError {
         cause: RestoreError,
     },
     /// The storage did not return the requested piece of a snapshot. Nothing was changed.
-    #[error(
-        "the storage did not return the snapshot at {zxid} from offset {offset}; if it is a custom storage, test it with the conformance \
-         suite"
-    )]
+    #[error("{}", Halt::SnapshotGap { zxid: *zxid, offset: *offset })]
     SnapshotGap {
         /// The zxid of the snapshot.
         zxid: Zxid,
@@ -34,21 +28,13 @@ pub enum NodeError {
         offset: u64,
     },
     /// The storage did not return entries that it had reported as committed. Nothing was changed.
-    #[error(
-        "the storage returned no entries after {after}, although it reported later entries as committed; if it is a custom storage, test \
-         it with the conformance suite"
-    )]
+    #[error("{}", Halt::LogGap { after: *after })]
     LogGap {
         /// The zxid of the last entry that was read.
         after: Zxid,
     },
     /// The log of the only voter ends before a write that this server has acknowledged. All intact entries are unchanged.
-    #[error(
-        "acknowledged writes are lost: the log in {location} ends at {tip}, but this server has acknowledged {acknowledged}, and there \
-         is no other voter. Check the disk. To continue without those writes, run `quorate recover --accept-loss`, or restore what \
-         `quorate rescue` saves. If the files were copied from a running server, or you mean to start with an empty log, delete the \
-         file `acknowledged`"
-    )]
+    #[error("{}", PeerError::WritesLost { location: location.clone(), tip: *tip, acknowledged: *acknowledged })]
     #[non_exhaustive]
     WritesLost {
         /// Where the storage is.
@@ -60,16 +46,39 @@ pub enum NodeError {
     },
     /// The peer could not be created from the recovered state. Nothing was changed.
     #[error(transparent)]
-    Peer(#[from] PeerError),
+    Peer(PeerError),
     /// The server found that it must not continue. The [`Halt`] says why, and what to do.
     #[error(transparent)]
-    Halted(#[from] Halt),
+    Halted(Halt),
     /// The transport was closed while the server was running, or the runtime of the transport has ended. Start the server again
     /// with an open transport.
     #[error(
         "the transport was closed, or its runtime has shut down; restart the server with a new transport"
     )]
     TransportClosed,
+}
+
+impl From<PeerError> for NodeError {
+    fn from(error: PeerError) -> Self {
+        match error {
+            PeerError::WritesLost { location, tip, acknowledged } => {
+                Self::WritesLost { location, tip, acknowledged }
+            }
+            PeerError::Machine(error) => Self::Halted(error.into()),
+            error => Self::Peer(error),
+        }
+    }
+}
+
+impl From<Halt> for NodeError {
+    fn from(why: Halt) -> Self {
+        match why {
+            Halt::Restore { zxid, cause } => Self::Restore { zxid, cause },
+            Halt::SnapshotGap { zxid, offset } => Self::SnapshotGap { zxid, offset },
+            Halt::LogGap { after } => Self::LogGap { after },
+            why => Self::Halted(why),
+        }
+    }
 }
 
 /// The server has stopped: its future has ended or was dropped. The output of that future is the reason.

@@ -2,7 +2,7 @@ use crate::consensus::{StorageDone, StorageTask};
 
 use super::{Storage, StorageError};
 
-/// Carries out a task of a [`Consensus`](crate::consensus::Consensus). Without an executor, block on the result.
+/// Carries out a task of a [`Consensus`](crate::consensus::Consensus) or a [`Peer`](crate::peer::Peer). Without an executor, block on the result.
 ///
 /// # Errors
 ///

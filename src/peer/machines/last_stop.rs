@@ -10,22 +10,30 @@ use crate::machine::{LastStop, MachineError};
 use super::super::Peer;
 
 impl Peer {
-    /// Returns the work that records the machines, if there are any. A state that no client has seen is not recorded, because it may be
-    /// wrong. The earlier record then still holds.
-    pub(crate) fn record_stop(&self) -> Option<impl FnOnce() -> Option<Bytes> + Send + use<>> {
+    /// Returns the work that hashes the machines at an orderly stop, if there are any. Run it on any thread, and save its result for the
+    /// [`Records`](crate::peer::Records) of the next start.
+    ///
+    /// A state that no client has seen is not recorded, because it may be wrong. The earlier record then still holds.
+    #[must_use]
+    pub fn record_stop(&self) -> Option<impl FnOnce() -> Option<Bytes> + Send + use<>> {
         let state = &self.core.state;
-        let has_served = !state.machines.is_empty() && !self.awaits_verdict() && !self.halted;
+        let has_served =
+            !state.machines.is_empty() && !self.awaits_verdict() && !self.halted && !self.is_loading();
         Some(state.machines.record_stop(self.ensemble().filter(|_| has_served)?, state.applied))
     }
 
     /// Extends the [replay](Self::replay) to the last stop, whose zxid the peer must know to be committed.
-    pub(crate) fn replay_until(&mut self, stop: &LastStop) {
+    pub(in crate::peer) fn replay_until(&mut self, stop: &LastStop) {
         self.core.protocol.skip_deliveries(stop.zxid);
         self.keeper.extend_replay(stop.zxid);
     }
 
     /// Compares the replayed machines with the last stop. Returns how they differ, if they do.
-    pub(crate) fn check_replay(&mut self, stop: &LastStop, location: String) -> Option<MachineError> {
+    pub(in crate::peer) fn check_replay(
+        &mut self,
+        stop: &LastStop,
+        location: String,
+    ) -> Option<MachineError> {
         let startup = &mut self.keeper.comparison.startup;
         // A server that has passed over a command needs its verdict anyway.
         if startup.unconfirmed_error().is_some() || self.core.state.applied != stop.zxid {

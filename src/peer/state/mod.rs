@@ -24,6 +24,8 @@ pub(super) use replicated::ApplyOutcome;
 
 pub(crate) use snapshot::{level_of_snapshot, lineage_of_snapshot};
 
+pub(super) use snapshot::NodeRecords;
+
 pub use builder::{BuildError, NodeCopy, SnapshotChunks, StateBuilder};
 pub use replicated::ReplicatedState;
 pub use snapshot::{RestoreError, StateRestore};

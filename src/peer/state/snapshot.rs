@@ -206,14 +206,14 @@ pub struct StateRestore {
 
 /// The records of the nodes that one chunk has completed.
 #[derive(Debug, Default)]
-pub(crate) struct NodeRecords {
+pub(in crate::peer) struct NodeRecords {
     buffer: Vec<u8>,
     records: Vec<Range<usize>>,
 }
 
 impl NodeRecords {
     /// Decodes the nodes. This is about half of the work of a restore, and can be done on any thread.
-    pub(crate) fn decode(self) -> Result<Vec<DecodedNode>, RestoreError> {
+    pub(in crate::peer) fn decode(self) -> Result<Vec<DecodedNode>, RestoreError> {
         let mut nodes = Vec::with_capacity(self.records.len());
         for record in self.records {
             let record = self.buffer.get(record).unwrap_or_default();
@@ -252,7 +252,7 @@ impl StateRestore {
     }
 
     /// Like [`feed`](Self::feed), but returns the nodes. The caller decodes them, and [adds](Self::add) them in order.
-    pub(crate) fn split(&mut self, chunk: &SnapshotChunk) -> Result<NodeRecords, RestoreError> {
+    pub(in crate::peer) fn split(&mut self, chunk: &SnapshotChunk) -> Result<NodeRecords, RestoreError> {
         if chunk.offset != self.offset {
             return Err(RestoreError::Gap { expected: self.offset, found: chunk.offset });
         }
@@ -278,7 +278,7 @@ impl StateRestore {
         Ok(NodeRecords { buffer, records })
     }
 
-    pub(crate) fn add(&mut self, nodes: Vec<DecodedNode>) -> Result<(), RestoreError> {
+    pub(in crate::peer) fn add(&mut self, nodes: Vec<DecodedNode>) -> Result<(), RestoreError> {
         nodes.into_iter().try_for_each(|node| self.tree.add(node)).map_err(RestoreError::Tree)
     }
 

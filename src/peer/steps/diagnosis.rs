@@ -66,6 +66,7 @@ impl Peer {
         }
         let protocol = &self.core.protocol;
         Some(match (protocol.leader(), protocol.leader_link_problem(now)) {
+            _ if self.is_loading() => Reason::AwaitsDisk,
             (None, _) => self.why_without_leader(now),
             (_, Some(problem)) => Reason::LargeFramesLost(problem),
             _ if self.serving.lag.is_far() => Reason::FarBehind,

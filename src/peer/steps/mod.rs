@@ -24,6 +24,7 @@ mod outage;
 mod protocol;
 mod serving;
 
+pub(super) use deliver::DecodedEntries;
 pub(super) use kept_clients::{KeptClients, LeaderEpoch};
 pub(super) use lag::Lag;
 pub(super) use not_serving::Attempts;
@@ -31,5 +32,5 @@ pub(super) use old_servers::OldServers;
 pub(super) use outage::Outage;
 pub(super) use protocol::PendingNotices;
 
-pub(crate) use deliver::{DecodedEntries, level_of_entry};
+pub(crate) use deliver::level_of_entry;
 pub use not_serving::NotServing;

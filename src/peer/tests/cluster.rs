@@ -8,13 +8,13 @@ use bytes::Bytes;
 use futures::executor::block_on;
 
 use super::record::Record;
-use crate::consensus::is_about_health;
+use crate::consensus::{StorageTask, is_about_health};
 use crate::machine::MachineTask;
 use crate::peer::{
     Answer, ClientRequest, CloseReason, Connected, Ensemble, Halt, Input, Message, Output, Peer, PeerConfig,
-    PeerEvent, ReadLevel, Request, Role, SessionRequest, StateRestore, Status,
+    PeerEvent, ReadLevel, Records, Request, Role, SessionRequest, Status,
 };
-use crate::storage::{MemoryStorage, Storage};
+use crate::storage::{MemoryStorage, Storage, perform};
 use crate::tree::MemoryFault;
 use crate::types::{
     Acl, ClientId, ClusterId, CreateMode, DiskState, ExpectedVersion, Identity, Lifetime, LogOp, Now,
@@ -206,21 +206,15 @@ impl Cluster {
         if let Some(release) = self.releases.get(&server) {
             release(&mut config);
         }
-        let state = recovered.snapshot.map(|at| {
-            let mut restore = StateRestore::new(&config);
-            let mut offset = 0;
-            loop {
-                let chunk = block_on(disk.read_snapshot(at, offset, 1000)).unwrap();
-                offset += chunk.bytes.len() as u64;
-                restore.feed(&chunk).unwrap();
-                if chunk.last {
-                    return restore.finish().unwrap();
-                }
+        let records = Records::new(block_on(disk.acknowledged()), None, disk.location());
+        let mut peer = Peer::with_records(config, recovered, records, self.clock()).unwrap();
+        // The data loads at once, so the claims are not needed.
+        while peer.is_loading() {
+            match StorageTask::try_from(peer.poll_output().unwrap()) {
+                Ok(read) => peer.handle_input(self.clock(), block_on(perform(&disk, read)).unwrap().into()),
+                Err(output) => assert!(matches!(output, Output::Send { .. }), "{output:?}"),
             }
-        });
-        let mut peer = Peer::new(config, recovered, state, self.clock()).unwrap();
-        if let Some(record) = block_on(disk.acknowledged()) {
-            peer.restore_acknowledged(&record);
+            peer.poll_decoding().into_iter().for_each(|task| peer.handle_decoded(self.clock(), task.run()));
         }
         self.peers.insert(server, peer);
         self.drain(server);

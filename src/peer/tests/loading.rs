@@ -1,0 +1,163 @@
+//! A peer reads its storage through its outputs.
+
+use std::time::Duration;
+
+use futures::executor::block_on;
+
+use super::cluster::{Cluster, sid};
+use crate::consensus::StorageTask;
+use crate::election::Notification;
+use crate::peer::{
+    CloseReason, Ensemble, Halt, Input, Message, Output, Peer, PeerConfig, PeerError, Records, SessionRequest,
+};
+use crate::storage::{MemoryStorage, Storage, perform};
+use crate::transport::captured_log::CapturedLog;
+use crate::types::{ClientId, ClusterId, CreateMode, Now, Recovered, Zxid};
+
+fn config(voters: u64) -> PeerConfig {
+    let mut config =
+        PeerConfig::new(ClusterId::new(7), sid(1), Ensemble::majority((1..=voters).map(sid)), [1; 32]);
+    config.limits.snapshot_chunk = 100;
+    config
+}
+
+/// Returns the disk of server 1, with a snapshot and later entries, all of which must be read. Also returns the state's digest.
+fn used_disk(voters: u64) -> (MemoryStorage, Recovered, u64) {
+    let mut cluster = Cluster::new(voters).tuned(|config| config.limits.snapshot_every = 20).run();
+    let (client, disk) = (cluster.connect(sid(1)), cluster.disk(sid(1)));
+    for number in 0.. {
+        cluster.create(client, &format!("/n{number}"), CreateMode::PERSISTENT);
+        let mut recovered = block_on(disk.recover()).unwrap();
+        if recovered.snapshot.is_some_and(|snapshot| snapshot < recovered.tip()) {
+            recovered.committed = recovered.tip();
+            if let Some(last) = std::mem::take(&mut recovered.log).pop() {
+                recovered.epoch_ends = vec![last.id()];
+            }
+            return (disk, recovered, cluster.status(sid(1)).digest);
+        }
+    }
+    unreachable!()
+}
+
+/// Returns the peer's next read, after its claims.
+fn next_read(peer: &mut Peer) -> Option<StorageTask> {
+    std::iter::from_fn(|| peer.poll_output()).find_map(|output| StorageTask::try_from(output).ok())
+}
+
+#[test]
+fn peer_loads_by_itself_if_the_host_only_answers_its_reads() {
+    let (disk, recovered, digest) = used_disk(3);
+    let mut peer = Peer::new(config(3), recovered, None, Now::default()).unwrap();
+    while let Some(read) = next_read(&mut peer)
+        && peer.is_loading()
+    {
+        assert_eq!(peer.poll_timeout(), None);
+        peer.handle_input(Now::default(), block_on(perform(&disk, read)).unwrap().into());
+    }
+    assert!(!peer.is_loading());
+    assert_eq!(peer.status(Now::default()).digest, digest);
+}
+
+#[test]
+fn decodings_may_end_in_any_order() {
+    let (disk, recovered, digest) = used_disk(3);
+    let mut peer = Peer::new(config(3), recovered, None, Now::default()).unwrap();
+    let mut decodings = Vec::new();
+    while let Some(read) = next_read(&mut peer) {
+        peer.handle_input(Now::default(), block_on(perform(&disk, read)).unwrap().into());
+        decodings.extend(peer.poll_decoding());
+    }
+    assert!(decodings.len() > 2);
+    for decoding in decodings.into_iter().rev() {
+        assert!(peer.is_loading());
+        peer.handle_decoded(Now::default(), decoding.run());
+    }
+    assert!(!peer.is_loading());
+    assert_eq!(peer.status(Now::default()).digest, digest);
+}
+
+#[test]
+fn loading_peer_claims_its_data_and_refuses_clients() {
+    let (_, recovered, _) = used_disk(3);
+    let mut peer = Peer::new(config(3), recovered, None, Now::default()).unwrap();
+    let claimed_to = |output: Option<Output>| match output {
+        Some(Output::Send { to, message: Message::Election { ensemble: Some(_), .. }, .. }) => to,
+        output => panic!("{output:?}"),
+    };
+    assert_eq!([claimed_to(peer.poll_output()), claimed_to(peer.poll_output())], [sid(2), sid(3)]);
+    assert!(matches!(peer.poll_output(), Some(Output::ReadSnapshot { .. })));
+
+    let notification = Notification { wants_answer: true, ..Notification::LOADING };
+    let message = Message::Election { ensemble: None, members: Zxid::ZERO, notification };
+    peer.handle_input(Now::default(), Input::Message { from: sid(3), message });
+    assert_eq!(claimed_to(peer.poll_output()), sid(3));
+
+    let session = SessionRequest {
+        resume: None,
+        timeout_millis: 1,
+        last_seen: Zxid::ZERO,
+        identities: Vec::new(),
+        accepts_read_only: true,
+    };
+    peer.handle_input(Now::default(), Input::Connect(ClientId::new(1), session));
+    assert!(matches!(peer.poll_output(), Some(Output::Closed { reason: CloseReason::NotServing, .. })));
+    assert!(peer.poll_output().is_none());
+}
+
+#[test]
+fn peer_halts_if_the_storage_lacks_what_it_has_reported() {
+    let (disk, recovered, _) = used_disk(3);
+    let snapshot = recovered.snapshot.unwrap();
+    for (has_snapshot, expected) in
+        [(false, Halt::SnapshotGap { zxid: snapshot, offset: 0 }), (true, Halt::LogGap { after: snapshot })]
+    {
+        let mut peer = Peer::new(config(3), recovered.clone(), None, Now::default()).unwrap();
+        let halt = loop {
+            let input = match StorageTask::try_from(peer.poll_output().unwrap()) {
+                Ok(StorageTask::ReadLog { after, .. }) => Input::LogRead { after, entries: Vec::new() },
+                Ok(read) if has_snapshot => block_on(perform(&disk, read)).unwrap().into(),
+                Ok(_) => Input::SnapshotRead { learner: sid(1), chunk: None },
+                Err(Output::Halt(halt)) => break halt,
+                Err(_) => continue,
+            };
+            peer.handle_input(Now::default(), input);
+        };
+        assert_eq!(halt, expected);
+        assert!(peer.poll_output().is_none());
+    }
+}
+
+#[test]
+fn only_voter_refuses_a_log_that_lacks_what_it_has_acknowledged() {
+    let mut cluster = Cluster::running(1);
+    let client = cluster.connect(sid(1));
+    let older = block_on(cluster.image(sid(1)).recover()).unwrap();
+    cluster.create(client, "/lost", CreateMode::PERSISTENT);
+    cluster.run_for(Duration::from_secs(1));
+    let records = Records::new(cluster.peer(sid(1)).acknowledged(), None, "the disk".to_owned());
+    let refusal = Peer::with_records(config(1), older, records, Now::default()).unwrap_err();
+    assert!(matches!(refusal, PeerError::WritesLost { .. }), "{refusal}");
+}
+
+#[test]
+fn peer_that_waits_because_its_storage_is_empty_says_so() {
+    for voters in [1, 3] {
+        let log = CapturedLog::start();
+        let empty = block_on(MemoryStorage::with_lost_data().recover()).unwrap();
+        let (mut peer, mut now) =
+            (Peer::new(config(voters), empty, None, Now::default()).unwrap(), Now::default());
+        assert_eq!(log.warnings("this server has no data, and does not vote"), 1);
+        while peer.problems(now).is_empty() {
+            while peer.poll_output().is_some() {}
+            now.time = peer.poll_timeout().unwrap();
+            peer.handle_timeout(now);
+        }
+        while peer.poll_output().is_some() {}
+        let reason = peer.why_not_serving(now).unwrap().to_string();
+        assert!(
+            reason.contains("storage is empty") && reason.contains("set_founds_when_all_are_new"),
+            "{reason}"
+        );
+        assert_eq!(log.warnings(&reason), 1);
+    }
+}
