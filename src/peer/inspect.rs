@@ -1,6 +1,5 @@
 //! Details for operators, beyond the [`Status`](super::Status).
 
-use crate::tree::Tree;
 use crate::types::{ClientId, SessionId, ZnodePath};
 
 use super::Peer;
@@ -91,10 +90,6 @@ impl ListCursor {
 
 /// # Details for operators
 impl Peer {
-    pub(crate) fn tree(&self) -> &Tree {
-        &self.core.state.tree
-    }
-
     /// Returns the details in one step. Use [`list_more`](Self::list_more) to build long lists in several steps.
     #[must_use]
     pub fn inspect(&self, detail: Detail) -> Inspection {

@@ -8,6 +8,7 @@ use futures::channel::oneshot;
 use super::super::{StateReader, StoredState};
 use super::{Completion, Driver, StateRead};
 
+use crate::peer::Peer;
 use crate::types::{LogOp, Now, Time, WriteBatch, Zxid};
 
 /// How long the server keeps data for one backup. Without a limit, a backup that never ends would fill the disk.
@@ -48,9 +49,11 @@ impl Backups {
         reader
     }
 
-    /// Lets the waiting backups begin whose states are durable, now that the log is durable up to `logged`.
-    pub(super) fn answer_up_to(&mut self, logged: Zxid) {
-        for (state, answer) in self.waiting.extract_if(.., |(state, _)| state.status.applied <= logged) {
+    /// Lets the waiting backups begin whose states are durable.
+    pub(super) fn answer_if_durable(&mut self, peer: &Peer, now: Now) {
+        for (state, answer) in
+            self.waiting.extract_if(.., |(state, _)| state.status.applied <= peer.status(now).logged)
+        {
             // Fails only if the backup was abandoned.
             drop(answer.send(Some(state)));
         }
@@ -82,12 +85,12 @@ impl Driver {
     pub(super) fn begin_backup(&mut self, now: Now, answer: oneshot::Sender<Option<StoredState>>) {
         let Some(state) = self.stored_state(now) else { return drop(answer.send(None)) };
         self.backups.waiting.push((state, answer));
-        self.backups.answer_up_to(self.peer.logged());
+        self.backups.answer_if_durable(&self.peer, now);
     }
 
     fn stored_state(&mut self, now: Now) -> Option<StoredState> {
         let status = self.peer.status(now);
-        let ensemble = self.peer.ensemble().filter(|_| status.serving)?;
+        let ensemble = self.peer.ensemble_id().filter(|_| status.serving)?;
         let snapshot = self.peer.newest_snapshot();
         let kept = self.backups.begin(now.time, snapshot.unwrap_or_default());
         let reader = StateReader::new(snapshot, status.applied, Some(kept));

@@ -8,8 +8,9 @@ use std::time::Duration;
 
 use crate::load::Budget;
 use crate::load::limits::{MAX_INPUTS, SLOW_REQUEST, TIME_SLICE, WORK_SLICE};
+use crate::machine::QueryTime;
 use crate::node::{Delivery, ServerEnd, Undeliverable};
-use crate::peer::{ClientRequest, CloseReason, DirectReply, Input, Output, Reply, Request, SessionRequest};
+use crate::peer::{ClientRequest, CloseReason, Input, Output, Reply, Request, SessionRequest};
 use crate::types::{ClientId, ErrorCode, Now, Refusal, WatchEvent};
 
 use super::Driver;
@@ -100,7 +101,7 @@ impl Driver {
         client: ClientId,
         events: u64,
         request: &Request,
-    ) -> Option<DirectReply> {
+    ) -> Option<(Reply, u64, Option<QueryTime>)> {
         if self.shutdown.has_begun() || self.clients.get(&client)?.events() != events {
             return None;
         }

@@ -10,7 +10,7 @@ use super::super::{Answer, ReadLevel, Reply, Request};
 use super::Clients;
 
 /// The reply to a direct read, its work, and its time if it was a query.
-pub(crate) type DirectReply = (Reply, u64, Option<QueryTime>);
+pub(in crate::peer) type DirectReply = (Reply, u64, Option<QueryTime>);
 
 impl Clients {
     /// Answers a cheap read or a quick query that needs neither the leader nor a watch. Unless it is a local one, no earlier request

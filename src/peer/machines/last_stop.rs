@@ -19,7 +19,7 @@ impl Peer {
         let state = &self.core.state;
         let has_served =
             !state.machines.is_empty() && !self.awaits_verdict() && !self.halted && !self.is_loading();
-        Some(state.machines.record_stop(self.ensemble().filter(|_| has_served)?, state.applied))
+        Some(state.machines.record_stop(self.ensemble_id().filter(|_| has_served)?, state.applied))
     }
 
     /// Extends the [replay](Self::replay) to the last stop, whose zxid the peer must know to be committed.

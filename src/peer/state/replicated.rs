@@ -56,6 +56,12 @@ impl ReplicatedState {
         self.applied
     }
 
+    /// Returns the tree.
+    #[must_use]
+    pub const fn tree(&self) -> &Tree {
+        &self.tree
+    }
+
     /// Returns a digest of the state. It is the same for equal states. Different states have the same digest with a
     /// probability of 1 in 2^64.
     #[must_use]

@@ -55,7 +55,7 @@ fn serving(cluster: &mut Cluster, servers: &[u64]) -> Vec<u64> {
 }
 
 fn ensemble(cluster: &Cluster, server: u64) -> Option<EnsembleId> {
-    cluster.peer(sid(server)).ensemble()
+    cluster.peer(sid(server)).ensemble_id()
 }
 
 fn problems(cluster: &Cluster, server: u64) -> Vec<EnsembleProblem> {
