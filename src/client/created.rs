@@ -11,7 +11,7 @@ pub struct Created {
 
 impl Created {
     /// Returns the node that a write has created. For a multi, returns the last created node.
-    pub(crate) fn last_of(written: &WriteResult) -> Option<Self> {
+    pub(super) fn last_of(written: &WriteResult) -> Option<Self> {
         match written {
             WriteResult::Created { path, stat } => Some(Self { path: path.clone(), stat: *stat }),
             WriteResult::Multi(results) => results.iter().rev().find_map(Self::last_of),

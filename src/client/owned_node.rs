@@ -9,15 +9,15 @@ use super::{ClientError, Created};
 use crate::peer::Request;
 use crate::types::{Condition, Conditions, ExpectedVersion, Write};
 
-/// An ephemeral node that is deleted when this value is dropped.
+/// An ephemeral or TTL node that is deleted when this value is dropped. Get one from [`Multi::own`](super::Multi::own), to build a recipe of your own.
 ///
 /// The client's driver deletes the node, in the background and exactly once. If the client is disconnected, the driver
 /// continues after it has reconnected. The driver keeps trying as long as the session lives. The end of the session
-/// deletes the node anyway.
+/// deletes an ephemeral node anyway.
 ///
 /// If a call that creates such a node is dropped before it has an answer, the node is deleted as well.
 #[derive(Debug)]
-pub(crate) struct OwnedNode {
+pub struct OwnedNode {
     created: Created,
     /// `None` once the deletion was requested.
     dropped: Option<ToDriver<Dropped>>,
@@ -30,7 +30,8 @@ impl OwnedNode {
     }
 
     /// Returns the path and the stat of the node, as it was created.
-    pub(crate) fn created(&self) -> &Created {
+    #[must_use]
+    pub fn created(&self) -> &Created {
         &self.created
     }
 
@@ -40,14 +41,14 @@ impl OwnedNode {
     ///
     /// Returns an error if the session ends first (which also deletes the node), or if the quorum refuses. The code is
     /// [`NoNode`](crate::ErrorCode::NoNode) if another client has deleted the node.
-    pub(crate) async fn delete(mut self) -> Result<(), ClientError> {
+    pub async fn delete(mut self) -> Result<(), ClientError> {
         let (done, deleted) = oneshot::channel();
         self.release(Some(done));
         deleted.await.unwrap_or(Err(ClientError::Stopped))?.accepted().map(|_| ())
     }
 
     /// Drops the handle without deleting the node.
-    pub(crate) fn forget(mut self) {
+    pub fn forget(mut self) {
         self.dropped = None;
     }
 

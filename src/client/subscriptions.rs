@@ -1,7 +1,7 @@
 use std::collections::BTreeMap;
 
-use super::lines::LINES_IN_CHROOT;
 use super::subscription::Subscription;
+use crate::types::LINES_IN_CHROOT;
 
 use crate::types::{RequestPath, WatchEvent, WatchTarget, Zxid, self_and_ancestors};
 

@@ -12,7 +12,8 @@ use futures::future::try_join3;
 use futures::stream::{self, BoxStream};
 use futures::{FutureExt as _, Stream, StreamExt as _};
 
-use super::{Client, ClientError, Walk, WatchItem, WatchStream};
+use super::walk::Walk;
+use super::{Client, ClientError, WatchItem, WatchStream};
 
 use crate::node::SpinGuard;
 use crate::peer::{Answer, ReadLevel};

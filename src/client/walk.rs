@@ -38,7 +38,7 @@ const NAME_LEN: usize = 32;
 /// A read of nodes at or below a root. The nodes may show different moments, so register a watch first.
 ///
 /// A node that the client may not read counts as missing, because no watch reports its changes. An unreadable root is an error.
-pub(crate) struct Walk<'a> {
+pub(super) struct Walk<'a> {
     client: &'a Client,
     root: &'a ZnodePath,
     unread: VecDeque<Visit>,
@@ -65,9 +65,29 @@ enum Part {
     Children { after: Option<ChildCursor>, count: usize },
 }
 
+impl Client {
+    /// Reads `root`, and this many levels below it, as a [`Walk`].
+    pub(crate) async fn read_tree(
+        &self,
+        root: &ZnodePath,
+        levels: usize,
+    ) -> Result<BTreeMap<ZnodePath, NodeData>, ClientError> {
+        Walk::of_tree(self, root, levels).finish().await
+    }
+
+    /// Reads these nodes at or below `root`, without their children.
+    pub(crate) async fn read_nodes(
+        &self,
+        root: &ZnodePath,
+        paths: Vec<ZnodePath>,
+    ) -> Result<BTreeMap<ZnodePath, NodeData>, ClientError> {
+        Walk::of_nodes(self, root, paths).finish().await
+    }
+}
+
 impl<'a> Walk<'a> {
     /// Prepares to read `root`, and this many levels below it.
-    pub(crate) fn of_tree(client: &'a Client, root: &'a ZnodePath, levels: usize) -> Self {
+    pub(super) fn of_tree(client: &'a Client, root: &'a ZnodePath, levels: usize) -> Self {
         let mut walk = Self::of_nodes(client, root, Vec::new());
         walk.unread.push_back(Visit { path: root.clone(), part: Part::Data { len: 0 }, levels: 0 });
         if levels > 0 {
@@ -77,8 +97,7 @@ impl<'a> Walk<'a> {
         walk
     }
 
-    /// Prepares to read these nodes, without their children.
-    pub(crate) fn of_nodes(client: &'a Client, root: &'a ZnodePath, paths: Vec<ZnodePath>) -> Self {
+    fn of_nodes(client: &'a Client, root: &'a ZnodePath, paths: Vec<ZnodePath>) -> Self {
         let unread = paths.into_iter().map(|path| Visit { path, part: Part::Stat, levels: 0 }).collect();
         Self {
             client,
@@ -92,7 +111,7 @@ impl<'a> Walk<'a> {
     }
 
     /// Reads the rest, and returns all nodes.
-    pub(crate) async fn finish(mut self) -> Result<BTreeMap<ZnodePath, NodeData>, ClientError> {
+    pub(super) async fn finish(mut self) -> Result<BTreeMap<ZnodePath, NodeData>, ClientError> {
         while !self.is_done() {
             self.step().await?;
         }

@@ -10,7 +10,7 @@ use super::{Client, ClientError, Created};
 use crate::peer::{Answer, Request};
 use crate::types::{
     Acl, Condition, Conditions, CreateMode, ErrorCode, ExpectedVersion, Lifetime, RequestPath, Stat, Ttl,
-    Write, WriteResult, ZnodePath, Zxid,
+    Write, WriteResult, Zxid,
 };
 
 /// A create request. Sent when awaited. By default the node is persistent, and has the client's
@@ -184,6 +184,12 @@ pub struct SetData {
 }
 
 impl SetData {
+    /// Sets the data only if the node was created at `zxid`, and is not a later one at the same path. Otherwise the call fails with
+    /// [`NoNode`](ErrorCode::NoNode). This replaces [`if_modified_at`](Self::if_modified_at).
+    pub fn if_created_at(self, zxid: Zxid) -> Self {
+        Self { conditions: self.conditions.with(0, Condition::CreatedAt(zxid)), ..self }
+    }
+
     /// Fails with [`BadVersion`](ErrorCode::BadVersion) unless the node's [`mzxid`](Stat::mzxid) is `zxid`. Unlike a version,
     /// a zxid does not repeat when the node is deleted and created again.
     pub fn if_modified_at(self, zxid: Zxid) -> Self {
@@ -327,19 +333,6 @@ impl IntoFuture for DeleteTree {
 }
 
 impl Client {
-    /// Replaces the data of the node that had `stat`, unless it has changed since. Fails with
-    /// [`BadVersion`](ErrorCode::BadVersion) if it has other data, and with [`NoNode`](ErrorCode::NoNode) if it was deleted,
-    /// even if another node has taken its path.
-    pub(crate) fn compare_and_set(&self, path: &ZnodePath, stat: &Stat, data: impl AsRef<[u8]>) -> Call<()> {
-        let data = Some(Bytes::copy_from_slice(data.as_ref()));
-        let set =
-            Write::SetData { path: path.into(), data, expected: ExpectedVersion::Exactly(stat.version) };
-        let conditions = Conditions::default().with(0, Condition::CreatedAt(stat.czxid));
-        write_if(self.clone(), set, conditions, |written| {
-            matches!(written, WriteResult::DataSet(_)).then_some(())
-        })
-    }
-
     pub(super) fn default_acl(&self) -> Acl {
         self.default_acl.clone().unwrap_or_else(Acl::open)
     }

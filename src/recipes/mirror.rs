@@ -8,7 +8,9 @@ use std::task::{Context, Poll, ready};
 use futures::stream::Stream;
 use parking_lot::Mutex;
 
-use crate::client::{Background, Client, FrozenWarning, NodeData, SessionState};
+use super::background::Background;
+use super::frozen::FrozenWarning;
+use crate::client::{Client, NodeData, SessionState};
 use crate::node::SpinGuard;
 use crate::types::ZnodePath;
 

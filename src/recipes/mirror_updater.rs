@@ -7,9 +7,7 @@ use std::task::{Context, Poll};
 use futures::StreamExt as _;
 use parking_lot::Mutex;
 
-use crate::client::{
-    Client, ClientError, NodeData, SessionState, SessionStates, Walk, WatchItem, WatchStream,
-};
+use crate::client::{Client, ClientError, NodeData, SessionState, SessionStates, WatchItem, WatchStream};
 use crate::types::{WatchEvent, WatchEventKind, ZnodePath};
 
 use super::mirror_copy::{FoundNodes, MirrorCopy, Unreported};
@@ -93,8 +91,8 @@ impl Updater {
             }
         }
         outdated.extend_from_slice(&unread);
-        let walk = Walk::of_nodes(&self.scope.client, &self.scope.root, unread.clone());
-        let nodes = self.events.receive_during(walk.finish()).await?;
+        let walk = self.scope.client.read_nodes(&self.scope.root, unread.clone());
+        let nodes = self.events.receive_during(walk).await?;
         // If a node has vanished during the read, the next pass may still have to add the node that replaced it.
         let is_complete = unread.iter().all(|path| nodes.contains_key(path));
         self.update(outdated, nodes);
@@ -182,8 +180,7 @@ impl Scope {
         let watch = self.client.watch(&self.root).for_cache();
         let watch = if self.levels == 0 { watch } else { watch.recursive() }.await?;
         let mut events = LatestEvents { watch, latest: BTreeMap::new(), has_gap: false };
-        let nodes =
-            events.receive_during(Walk::of_tree(&self.client, &self.root, self.levels).finish()).await?;
+        let nodes = events.receive_during(self.client.read_tree(&self.root, self.levels)).await?;
         Ok((events, nodes))
     }
 }

@@ -12,8 +12,8 @@ use tokio_util::task::TaskTracker;
 use tokio_util::task::task_tracker::TaskTrackerToken;
 
 use super::Pools;
+use super::context::Stage;
 use crate::client::Client;
-use crate::client::service::Stage;
 
 tokio::task_local! {
     static CURRENT: Tenure;

@@ -1,9 +1,9 @@
 //! Reports the start and the end of a term, in the log and for the admin page.
 
-use crate::client::service::Stage;
-use crate::client::work::Tracked;
-use crate::client::work::report::{EndedTerm, JobState, JobStatus, TermStatus};
+use super::context::Stage;
 use crate::client::{Client, SessionState};
+use crate::node::work::Tracked;
+use crate::node::work::report::{EndedTerm, JobState, JobStatus, TermStatus};
 use crate::types::{SessionId, ZnodePath, Zxid};
 
 use super::Guard;

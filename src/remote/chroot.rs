@@ -1,9 +1,9 @@
 //! Translates paths for a client with a chroot, which sees one subtree as the whole tree.
 
-use crate::client::lines::{LINES, LINES_IN_CHROOT};
 use crate::machine::name_in;
 use crate::node::Delivery;
 use crate::peer::{Answer, Request, WatchRequest};
+use crate::types::{LINES, LINES_IN_CHROOT};
 use crate::types::{Query, Read, ReadResult, RequestPath, WatchEvent, Write, WriteResult, ZnodePath};
 
 /// The node that a client sees as the root.

@@ -13,7 +13,8 @@ use tower_layer::Layer;
 use tower_service::Service;
 
 use super::ServiceHandle;
-use crate::client::service::{HandlerToken, Stage};
+use crate::client::HandlerToken;
+use crate::recipes::context::Stage;
 
 impl<T: Send + Sync + 'static> ServiceHandle<T> {
     /// Returns a `tower` layer for your HTTP routes that makes a graceful shutdown wait for their in-flight requests. Requires the

@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio_util::task::TaskTracker;
 
-use crate::client::service::{Permit, Service, Stage};
+use crate::recipes::context::{Permit, Service, Stage};
 
 #[derive(Debug)]
 pub(super) struct Progress {

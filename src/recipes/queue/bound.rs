@@ -17,7 +17,7 @@ impl Queue {
         data: &[u8],
     ) -> Result<(), RecipeError> {
         let Self { client, entries, .. } = self;
-        let add = |multi: Multi| multi.create_sequential(client, entries, path, data).bounded(Some(bound));
+        let add = |multi: Multi| multi.create_child(client, entries, path, data, Some(bound), None);
         // Each item makes the write of a producer in the line fail, so the first of them goes first.
         let line = Line::new(client, entries)?;
         let mut added = add(client.multi().check_children(line.path(), 0)).await;

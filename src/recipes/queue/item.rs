@@ -4,9 +4,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::FutureExt as _;
 
-use crate::client::service::Permit;
 use crate::client::{ClientError, Created, Multi, NodeData, OwnedNode};
-use crate::types::{AclEntry, CreateMode, ErrorCode, ExpectedVersion, Stat, Write, ZnodePath};
+use crate::recipes::context::Permit;
+use crate::types::{AclEntry, CreateMode, ErrorCode, ExpectedVersion, Stat, Write, WriteResult, ZnodePath};
 
 use super::super::completion::Completion;
 use super::super::retry_delay::{FIRST_DELAY, LONGEST_DELAY};
@@ -169,7 +169,10 @@ impl Claim {
         };
         // The deletion comes first, so that a quota has space for the copy.
         let results = self.guard.write(|multi| self.delete_in(multi).write(again)).await?;
-        Ok(results.last().and_then(Created::last_of).ok_or(ClientError::UnexpectedAnswer)?)
+        match results.last() {
+            Some(WriteResult::Created { path, stat }) => Ok(Created { path: path.clone(), stat: *stat }),
+            _ => Err(ClientError::UnexpectedAnswer.into()),
+        }
     }
 
     fn delete_in(&self, multi: Multi) -> Multi {

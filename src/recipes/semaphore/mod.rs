@@ -107,7 +107,8 @@ impl Semaphore {
         let (Self { client, line, name, .. }, markers) = (self, Kind::Lock.markers());
         if let Some(take) = self.with_free_lease(client.multi().check_children(line, 0)).await? {
             let waiter = line.join(&new_name(client, markers).await?)?;
-            let multi = take.with(Condition::OrElse).create(waiter, name, CreateMode::EPHEMERAL_SEQUENTIAL);
+            let multi =
+                take.with_condition(Condition::OrElse).create(waiter, name, CreateMode::EPHEMERAL_SEQUENTIAL);
             match Place::created_by(client, multi).await {
                 // Parents are missing, the disks are full, or a server runs 0.1.9.
                 Err(ClientError::Refused(_)) => {}

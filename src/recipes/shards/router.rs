@@ -3,7 +3,7 @@ use std::time::Duration;
 use super::super::mirror_updater::Scope;
 use super::super::{Mirror, RecipeError};
 use super::{Shard, Shards};
-use crate::client::FrozenWarning;
+use crate::recipes::frozen::FrozenWarning;
 use crate::types::ZnodePath;
 
 /// The first and the longest pause between two looks for an owner. A move takes a few writes.
@@ -103,7 +103,7 @@ impl Router {
         loop {
             let (route, now) = (self.route(key.as_ref()), client.clock().now().time);
             if client.state().is_final() {
-                client.after_failure().await;
+                client.yield_after_failure().await;
                 return route;
             }
             if !matches!(route, Route::Nobody) || deadline <= now {

@@ -12,7 +12,8 @@ use super::super::RecipeError;
 use super::super::sessions::{ENDING_PATIENCE, give_up};
 use super::owner::WorkEnd;
 use super::{HAND_OVER_LIMIT, Shard, Shards, strategy, target};
-use crate::client::{Client, WorkEvent};
+use crate::client::Client;
+use crate::node::WorkEvent;
 use crate::types::ZnodePath;
 use crate::types::hash::xxh3;
 

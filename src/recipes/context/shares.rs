@@ -6,8 +6,8 @@ use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
 
-use super::Client;
-
+use super::Context;
+use crate::client::Client;
 use crate::types::ZnodePath;
 
 #[derive(Default)]
@@ -22,13 +22,13 @@ struct ByPath {
 
 impl Client {
     /// Returns the value of this type at `path` that `fits`, and that another task still has. Otherwise shares a `new` one.
-    pub(crate) fn shared_at<T: Any + Send + Sync>(
+    pub(in crate::recipes) fn shared_at<T: Any + Send + Sync>(
         &self,
         path: &ZnodePath,
         fits: impl Fn(&T) -> bool,
         new: impl FnOnce() -> T,
     ) -> Arc<T> {
-        let ByPath { values, swept_len } = &mut *self.handle.shares.0.lock();
+        let ByPath { values, swept_len } = &mut *Context::of(self).shares.0.lock();
         if values.len() > 2 * *swept_len {
             values.retain(|_, here| here.iter().any(|value| value.strong_count() > 0));
             *swept_len = values.len();

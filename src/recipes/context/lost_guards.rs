@@ -7,8 +7,8 @@ use std::collections::BTreeSet;
 
 use parking_lot::Mutex;
 
-use super::Client;
-
+use super::Context;
+use crate::client::Client;
 use crate::types::ZnodePath;
 
 /// The nodes of the guards, until they are logged.
@@ -17,27 +17,27 @@ pub(super) struct LostGuards(Mutex<BTreeSet<ZnodePath>>);
 
 /// Marks a guard as lost until this is dropped.
 #[derive(Debug)]
-pub(crate) struct LostMark {
+pub(in crate::recipes) struct LostMark {
     client: Client,
     node: ZnodePath,
 }
 
 impl Client {
-    pub(crate) fn mark_lost(&self, node: &ZnodePath) -> LostMark {
-        self.handle.lost_guards.0.lock().insert(node.clone());
+    pub(in crate::recipes) fn mark_lost(&self, node: &ZnodePath) -> LostMark {
+        Context::of(self).lost_guards.0.lock().insert(node.clone());
         LostMark { client: self.clone(), node: node.clone() }
     }
 
-    pub(crate) fn has_lost_guard_below(&self, parent: &ZnodePath) -> bool {
-        self.handle.lost_guards.0.lock().iter().any(|node| node.parent().as_ref() == Some(parent))
+    pub(in crate::recipes) fn has_lost_guard_below(&self, parent: &ZnodePath) -> bool {
+        Context::of(self).lost_guards.0.lock().iter().any(|node| node.parent().as_ref() == Some(parent))
     }
 
     /// Logs an error for each lost guard among the `children` of `parent`, but only once. Call this when a request must wait there.
-    pub(crate) fn report_lost_guards(&self, parent: &ZnodePath, children: &[Box<str>]) {
+    pub(in crate::recipes) fn report_lost_guards(&self, parent: &ZnodePath, children: &[Box<str>]) {
         let is_in_the_way = |node: &&ZnodePath| {
             node.parent().as_ref() == Some(parent) && children.iter().any(|name| **name == *node.name())
         };
-        let lost = &self.handle.lost_guards.0;
+        let lost = &Context::of(self).lost_guards.0;
         let in_the_way: Vec<_> = lost.lock().iter().filter(is_in_the_way).cloned().collect();
         for node in in_the_way {
             lost.lock().remove(&node);
@@ -52,6 +52,6 @@ impl Client {
 
 impl Drop for LostMark {
     fn drop(&mut self) {
-        self.client.handle.lost_guards.0.lock().remove(&self.node);
+        Context::of(&self.client).lost_guards.0.lock().remove(&self.node);
     }
 }

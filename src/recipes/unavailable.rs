@@ -1,4 +1,4 @@
-//! The error of a service without a session. It is defined below the recipes, so that they can recognise it.
+//! The error of a service without a session. It is defined here, so that the recipes can recognise it.
 
 use std::fmt;
 

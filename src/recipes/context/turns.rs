@@ -8,8 +8,8 @@ use futures::channel::oneshot;
 use futures::future::select;
 use parking_lot::Mutex;
 
-use super::Client;
-
+use super::Context;
+use crate::client::Client;
 use crate::types::{Time, ZnodePath};
 
 /// The paths at which a task has the turn.
@@ -24,7 +24,7 @@ struct Contenders {
 }
 
 /// A task's turn, or its wait for one. Dropping it lets the next task continue.
-pub(crate) struct Turn<'a> {
+pub(in crate::recipes) struct Turn<'a> {
     client: &'a Client,
     path: &'a ZnodePath,
     number: u64,
@@ -33,7 +33,7 @@ pub(crate) struct Turn<'a> {
 impl Client {
     /// Waits for the turn at `path`. A turn is no lock: after `patience`, a waiting task takes it over, because the
     /// holder's future may never be polled again.
-    pub(crate) async fn turn<'a>(&'a self, path: &'a ZnodePath, patience: Duration) -> Turn<'a> {
+    pub(in crate::recipes) async fn turn<'a>(&'a self, path: &'a ZnodePath, patience: Duration) -> Turn<'a> {
         let turn = Turn { client: self, path, number: self.unused_number() };
         while let Some((woken, deadline)) = turn.take_or_wait(patience) {
             select(woken, self.clock().sleep_until(deadline)).await;
@@ -46,7 +46,7 @@ impl Turn<'_> {
     /// Takes the turn, or returns the signal and the time for the next try.
     fn take_or_wait(&self, patience: Duration) -> Option<(oneshot::Receiver<Infallible>, Time)> {
         let now = self.client.clock().now().time;
-        let mut turns = self.client.handle.turns.0.lock();
+        let mut turns = Context::of(self.client).turns.0.lock();
         let alone = Contenders { holder: self.number, since: now, waiting: BTreeMap::new() };
         let tasks = turns.entry(self.path.clone()).or_insert(alone);
         if tasks.holder != self.number && now < tasks.since + patience {
@@ -66,7 +66,7 @@ impl Turn<'_> {
 impl Drop for Turn<'_> {
     fn drop(&mut self) {
         let now = self.client.clock().now().time;
-        let mut turns = self.client.handle.turns.0.lock();
+        let mut turns = Context::of(self.client).turns.0.lock();
         let Some(tasks) = turns.get_mut(self.path) else { return };
         if tasks.holder != self.number {
             tasks.waiting.remove(&self.number);

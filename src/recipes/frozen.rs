@@ -3,14 +3,12 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
-use super::shared::Shared;
-use super::{Client, ClientError};
-
+use crate::client::{Client, ClientError};
 use crate::types::ZnodePath;
 
 /// The warning of one copy and its clones.
-pub(crate) struct FrozenWarning {
-    session: Arc<Shared>,
+pub(super) struct FrozenWarning {
+    ending: Box<dyn Fn() -> Option<ClientError> + Send + Sync>,
     /// The name of the public type that has the copy.
     recipe: &'static str,
     path: ZnodePath,
@@ -19,22 +17,27 @@ pub(crate) struct FrozenWarning {
 }
 
 impl FrozenWarning {
-    pub(crate) fn new(client: &Client, recipe: &'static str, path: &ZnodePath) -> Arc<Self> {
-        let (session, path) = (Arc::clone(client.shared()), path.clone());
-        Arc::new(Self { session, recipe, path, failure: OnceLock::new(), is_logged: AtomicBool::new(false) })
+    pub(super) fn new(client: &Client, recipe: &'static str, path: &ZnodePath) -> Arc<Self> {
+        Arc::new(Self {
+            ending: Box::new(client.ending()),
+            recipe,
+            path: path.clone(),
+            failure: OnceLock::new(),
+            is_logged: AtomicBool::new(false),
+        })
     }
 
     /// Records why the updates have stopped.
-    pub(crate) fn fail(&self, error: ClientError) {
+    pub(super) fn fail(&self, error: ClientError) {
         self.failure.get_or_init(|| error);
     }
 
     /// Warns once if the copy is no longer updated, unless the client was closed deliberately. Call this at each use of the copy.
-    pub(crate) fn check(&self) {
+    pub(super) fn check(&self) {
         if self.is_logged.load(Ordering::Relaxed) {
             return;
         }
-        let advice = match (self.session.ended(), self.failure.get()) {
+        let advice = match ((self.ending)(), self.failure.get()) {
             (Some(ClientError::Closed), _) | (None, None) => return,
             (Some(_), _) => "its session has ended. Create a new one in each session".to_owned(),
             (None, Some(error)) => format!("a read has failed: {error}"),

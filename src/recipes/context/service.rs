@@ -1,4 +1,4 @@
-//! What a recipe may ask of the service that owns its session. It is defined below the recipes, because the service uses them.
+//! What a recipe may ask of the service that owns its session. It is defined here, because the service uses the recipes.
 
 use std::fmt::Debug;
 use std::future::pending;
@@ -6,7 +6,8 @@ use std::future::pending;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 
-use super::Client;
+use super::Context;
+use crate::client::Client;
 
 /// How far a service's session has come. It only moves forward, and may skip stages.
 ///
@@ -42,12 +43,6 @@ pub(crate) trait Service: Send + Sync {
 
 pub(crate) type Permit = Box<dyn Debug + Send + Sync>;
 
-/// Keeps a drain waiting until it is dropped, with all its clones.
-#[cfg(feature = "tokio-no-provider")]
-pub(crate) type HandlerToken = tokio_util::task::task_tracker::TaskTrackerToken;
-#[cfg(not(feature = "tokio-no-provider"))]
-pub(crate) type HandlerToken = std::convert::Infallible;
-
 #[cfg(feature = "tokio-no-provider")]
 tokio::task_local! {
     static ADMITTED: ();
@@ -70,22 +65,22 @@ impl Client {
     /// Marks this as the session of a service.
     #[cfg(feature = "tokio-no-provider")]
     pub(crate) fn give_to_service(&self, service: impl Service + 'static) {
-        self.handle.service.get_or_init(|| Box::new(service));
+        Context::of(self).service.get_or_init(|| Box::new(service));
     }
 
     /// Returns whether this is the session of a service. No recipe may close that, because the service needs it to drain.
     pub(crate) fn belongs_to_service(&self) -> bool {
-        self.handle.service.get().is_some()
+        Context::of(self).service.get().is_some()
     }
 
     /// Calls [`Service::track_runs`].
     pub(crate) fn track_runs(&self) -> Option<Permit> {
-        self.handle.service.get().map(|service| service.track_runs())
+        Context::of(self).service.get().map(|service| service.track_runs())
     }
 
     /// Calls [`Service::track_item`].
     pub(crate) fn track_item(&self) -> Option<Permit> {
-        self.handle.service.get().map(|service| service.track_item())
+        Context::of(self).service.get().map(|service| service.track_item())
     }
 
     pub(crate) fn service_has_reached(&self, stage: Stage) -> bool {
@@ -94,7 +89,7 @@ impl Client {
 
     /// Calls [`Service::reached`]. Without a service, never returns.
     pub(crate) async fn service_reached(&self, stage: Stage) {
-        match self.handle.service.get() {
+        match Context::of(self).service.get() {
             Some(service) => service.reached(stage).await,
             None => pending().await,
         }
