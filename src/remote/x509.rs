@@ -1,7 +1,5 @@
 //! Formats the subject of a certificate as text.
 
-use std::fmt::Write as _;
-
 use der::asn1::{AnyRef, ObjectIdentifier};
 use der::{Decode as _, Reader as _, Tag, Tagged as _};
 
@@ -64,11 +62,7 @@ fn attribute(attribute: AnyRef<'_>) -> Option<String> {
         return Some(format!("{name}={}", escaped(text)));
     }
     // If the attribute has no name, or the value is not text, show the bytes of the value.
-    let mut text = format!("{}=#", name.unwrap_or(&kind));
-    for byte in value {
-        let _ = write!(text, "{byte:02x}");
-    }
-    Some(text)
+    Some(format!("{}=#{}", name.unwrap_or(&kind), hex::encode(value)))
 }
 
 /// Decodes a value as UTF-8. Java does that for every type in `TEXTS`, even for types that use another encoding. Java
@@ -134,10 +128,7 @@ mod tests {
             ("3000", ""),
         ];
         for (hex, text) in rows {
-            let der: Vec<u8> = (0..hex.len())
-                .step_by(2)
-                .map(|at| u8::from_str_radix(&hex[at..at + 2], 16).unwrap())
-                .collect();
+            let der = hex::decode(hex).unwrap();
             let name = AnyRef::from_der(&der).unwrap();
             assert_eq!(super::name(name).as_deref(), Some(text), "{hex}");
         }

@@ -188,8 +188,7 @@ fn data(bytes: &[u8]) -> Value {
         }
         Err(_) => {
             let shown = shown.get(..1024).unwrap_or(shown);
-            let hex: String = shown.iter().map(|byte| format!("{byte:02x}")).collect();
-            json!({"hex": hex, "cut": shown.len() < bytes.len()})
+            json!({"hex": hex::encode(shown), "cut": shown.len() < bytes.len()})
         }
     }
 }

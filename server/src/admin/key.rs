@@ -23,7 +23,7 @@ impl Key {
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
             _ => {}
         }
-        let key: String = entropy()?.iter().map(|byte| format!("{byte:02x}")).collect();
+        let key = hex::encode(entropy()?);
         let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(file)?;
         file.write_all(key.as_bytes())?;
         Ok(Self(key))

@@ -38,7 +38,7 @@ impl Line {
         Self {
             path,
             data: text.and_then(Result::ok).map(str::to_owned),
-            hex: text.and_then(Result::err).and(data).map(to_hex),
+            hex: text.and_then(Result::err).and(data).map(hex::encode),
             acl: (*acl != Acl::open()).then(|| acl.entries().iter().map(acl_text::format_entry).collect()),
             ephemeral: owner.map(|owner| hex(owner.as_u64())),
             ..Self::default()
@@ -51,7 +51,7 @@ impl Line {
             (Some(_), Some(_)) => Err("`data` and `hex` are both set; remove one".to_owned()),
             (Some(text), None) => Ok(Some(text.clone().into_bytes())),
             (None, Some(hex)) => {
-                from_hex(hex).map(Some).ok_or("`hex` needs pairs of hexadecimal digits".to_owned())
+                hex::decode(hex).map(Some).map_err(|_| "`hex` needs pairs of hexadecimal digits".to_owned())
             }
             (None, None) => Ok(None),
         }
@@ -75,21 +75,6 @@ impl Line {
             entries.iter().filter_map(|entry| acl_text::parse_entry(entry, &mut errors)).collect();
         if errors.is_empty() { Ok(Acl::new(acl)) } else { Err(errors.join("; ")) }
     }
-}
-
-fn to_hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-}
-
-fn from_hex(text: &str) -> Option<Vec<u8>> {
-    let digit = |digit: &u8| char::from(*digit).to_digit(16).map(|digit| digit as u8);
-    let pairs = text.as_bytes().chunks(2);
-    pairs
-        .map(|pair| match pair {
-            [high, low] => Some(digit(high)? << 4 | digit(low)?),
-            _ => None,
-        })
-        .collect()
 }
 
 #[cfg(test)]

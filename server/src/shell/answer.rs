@@ -97,11 +97,7 @@ impl<'a> Answer<'a> {
             }
             Style::Json => {
                 match data.map(std::str::from_utf8) {
-                    Some(Err(_)) => {
-                        let digits =
-                            data.iter().flat_map(|data| data.iter()).map(|byte| format!("{byte:02x}"));
-                        self.add_field("hex", || digits.collect::<String>().into())
-                    }
+                    Some(Err(_)) => self.add_field("hex", || data.map(hex::encode).into()),
                     text => self.add_field("data", || text.and_then(Result::ok).into()),
                 };
                 Ok(())

@@ -8,6 +8,7 @@ use crate::backup::{BackupError, FoundingOptions};
 use crate::consensus::Founders;
 use crate::server::{MAX_VOTERS, ReplicaError, ServerBuilder, StartError};
 use crate::types::HostPort;
+use crate::types::address::AddressParts;
 
 /// The default of `replace_after`.
 const REPLACE_AFTER: Duration = Duration::from_secs(60);
@@ -74,8 +75,10 @@ pub(super) fn checked_voters(voters: usize) -> Result<usize, ReplicaError> {
 
 /// Puts brackets around an IPv6 host that has none. A template such as `$(POD_IP):8080` cannot add them for only one family.
 fn with_brackets(address: &str) -> String {
-    match address.rsplit_once(':') {
-        Some((host, port)) if host.parse::<Ipv6Addr>().is_ok() => format!("[{host}]:{port}"),
+    match AddressParts::of(address) {
+        AddressParts { host, port: Some(port) } if host.parse::<Ipv6Addr>().is_ok() => {
+            format!("[{host}]:{port}")
+        }
         _ => address.to_owned(),
     }
 }

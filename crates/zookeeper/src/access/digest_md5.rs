@@ -73,7 +73,7 @@ impl DigestResponse {
     pub fn new(challenge: &[u8], user: &str, password: &str, random: [u8; 32]) -> Option<Self> {
         let fields = parse(challenge)?;
         let (nonce, realm, cnonce) =
-            (fields.get("nonce")?, fields.get("realm").map_or("", String::as_str), &hex(&random));
+            (fields.get("nonce")?, fields.get("realm").map_or("", String::as_str), &hex::encode(random));
         let exchange = Exchange { user, password, realm, nonce, cnonce, uri: URI, authzid: None };
         let [user, realm, nonce] =
             [user, realm, nonce].map(|text| text.replace('\\', r"\\").replace('"', r#"\""#));
@@ -121,10 +121,11 @@ impl Exchange<'_> {
         let Self { user, password, realm, nonce, cnonce, uri, authzid } = self;
         let secret = Md5::digest([user, realm, password].map(|text| encode(text)).join(&b':'));
         let authzid = authzid.map(|id| format!(":{id}")).unwrap_or_default();
-        let first =
-            hex(&Md5::new_with_prefix(secret).chain_update(format!(":{nonce}:{cnonce}{authzid}")).finalize());
-        let second = hex(&Md5::digest(format!("{method}:{uri}")));
-        hex(&Md5::digest(format!("{first}:{nonce}:{FIRST}:{cnonce}:auth:{second}")))
+        let first = hex::encode(
+            Md5::new_with_prefix(secret).chain_update(format!(":{nonce}:{cnonce}{authzid}")).finalize(),
+        );
+        let second = hex::encode(Md5::digest(format!("{method}:{uri}")));
+        hex::encode(Md5::digest(format!("{first}:{nonce}:{FIRST}:{cnonce}:auth:{second}")))
     }
 }
 
@@ -133,10 +134,6 @@ fn latin_1_if_possible(text: &str) -> Vec<u8> {
         .map(|character| u8::try_from(character).ok())
         .collect::<Option<_>>()
         .unwrap_or_else(|| text.into())
-}
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 /// Parses `name=value,name="value"`. No name may appear twice.

@@ -1,15 +1,15 @@
 //! ZooKeeper's clients and the remote clients of quorate use the same port. Their first bytes show which protocol they use.
 
 use std::future::poll_fn;
-use std::io;
-use std::pin::{Pin, pin};
+use std::io::Cursor;
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::task::{Context, Poll};
+use std::task::Poll;
 
 use futures::FutureExt as _;
 use futures::future::{Either, select};
-use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, ReadBuf};
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, join, split};
 use tokio::time::{sleep, timeout_at};
 
 use quorate::remote::GREETING_START;
@@ -34,7 +34,8 @@ pub(super) async fn serve_client<S: AsyncRead + AsyncWrite + Unpin + Send>(
     let Either::Left((Ok(Ok(_)), _)) = select(read, pin!(stopped(&stopping, &registration))).await else {
         return;
     };
-    let stream = Replayed { first, replayed: 0, stream };
+    let (rest, writer) = split(stream);
+    let stream = join(Cursor::new(first).chain(rest), writer);
     if first != GREETING_START {
         return match ConnectionTask::new(server, stopping, registration, stream, identities, deadline) {
             Ok(task) => task.await,
@@ -68,46 +69,4 @@ async fn stopped(stopping: &AtomicBool, registration: &Registration) {
         if stopping.load(Ordering::Acquire) { Poll::Ready(()) } else { Poll::Pending }
     })
     .await;
-}
-
-/// A stream wrapper that first replays the bytes consumed during protocol detection, and then reads from the inner stream.
-struct Replayed<S> {
-    first: [u8; GREETING_START.len()],
-    replayed: usize,
-    stream: S,
-}
-
-impl<S: AsyncRead + Unpin> AsyncRead for Replayed<S> {
-    fn poll_read(
-        mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-        buffer: &mut ReadBuf<'_>,
-    ) -> Poll<io::Result<()>> {
-        let this = &mut *self;
-        if let Some(first @ [_, ..]) = this.first.get(this.replayed..) {
-            let len = first.len().min(buffer.remaining());
-            buffer.put_slice(first.get(..len).unwrap_or_default());
-            this.replayed += len;
-            return Poll::Ready(Ok(()));
-        }
-        Pin::new(&mut this.stream).poll_read(context, buffer)
-    }
-}
-
-impl<S: AsyncWrite + Unpin> AsyncWrite for Replayed<S> {
-    fn poll_write(
-        mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-        bytes: &[u8],
-    ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.stream).poll_write(context, bytes)
-    }
-
-    fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_flush(context)
-    }
-
-    fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_shutdown(context)
-    }
 }
