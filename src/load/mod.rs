@@ -6,6 +6,7 @@
 //! | [`Window`] | items in flight, in order, with their load |
 //! | [`Budget`] | the work that one step may still do |
 //! | [`Pacer`] | keeps a slow kind of request to a share of the time |
+//! | [`Throttle`] | lets a warning or a check happen at most once in an interval |
 //! | [`limits`] | the thresholds for all of these |
 
 pub(crate) mod limits;
@@ -14,7 +15,7 @@ use std::collections::VecDeque;
 use std::ops::{AddAssign, SubAssign};
 use std::time::Duration;
 
-use crate::types::pop_front_if;
+use crate::types::{Time, pop_front_if};
 
 /// A number of items, and their total size in bytes or in units of work.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -167,6 +168,28 @@ impl Pacer {
     #[must_use]
     pub fn pause_after(self, took: Duration) -> Duration {
         took.saturating_mul(3).min(self.longest_pause)
+    }
+}
+
+/// Lets something happen at most once in an interval. By default, the first time is at once.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Throttle {
+    next: Time,
+}
+
+impl Throttle {
+    pub(crate) const fn not_before(next: Time) -> Self {
+        Self { next }
+    }
+
+    /// Returns whether it may happen now. If so, the next `interval` begins.
+    #[inline]
+    pub(crate) fn allows(&mut self, now: Time, interval: Duration) -> bool {
+        let is_due = self.next <= now;
+        if is_due {
+            self.next = now + interval;
+        }
+        is_due
     }
 }
 

@@ -19,6 +19,7 @@ use super::message::{ClientMessage, MAX_ITEMS, refuse_if_too_long};
 use super::unanswered::Unanswered;
 use super::{ClientTls, ServeError, receive_greeting};
 use crate::codec;
+use crate::load::Throttle;
 use crate::load::limits::REMOTE_DECODING;
 use crate::node::{Deliveries, Delivery, Node, OpenError, Requests};
 use crate::peer::{CloseReason, Connected, Reply, Request};
@@ -86,7 +87,7 @@ pub struct RemoteClients {
     /// `LONGEST_PAUSE`. So these clients together use about a quarter of one thread for decoding.
     long_requests: tokio::sync::Mutex<()>,
     /// When a refused connection was last logged.
-    warned_at: Mutex<Option<Instant>>,
+    warnings: Mutex<Throttle>,
 }
 
 impl RemoteClients {
@@ -100,7 +101,7 @@ impl RemoteClients {
             tls: None,
             are_superusers: false,
             long_requests,
-            warned_at: Mutex::default(),
+            warnings: Mutex::default(),
         }
     }
 
@@ -274,12 +275,7 @@ impl RemoteClients {
 
     /// Returns whether a refused client may be logged again, and starts the next interval if so.
     fn is_warning_due(&self) -> bool {
-        let mut warned_at = self.warned_at.lock();
-        let is_due = warned_at.is_none_or(|at| at.elapsed() >= WARNING_INTERVAL);
-        if is_due {
-            *warned_at = Some(Instant::now());
-        }
-        is_due
+        self.warnings.lock().allows(self.node.clock().now().time, WARNING_INTERVAL)
     }
 
     /// Passes the client's requests to the node.

@@ -5,7 +5,8 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::{Completion, Driver};
-use crate::types::{Now, Time};
+use crate::load::Throttle;
+use crate::types::Now;
 
 /// The shortest time between two saves. After a power cut, the record lacks the acknowledgements of about this long.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -14,16 +15,15 @@ const INTERVAL: Duration = Duration::from_secs(1);
 #[derive(Default)]
 pub(super) struct SavedRecord {
     record: Option<Bytes>,
-    next_save: Time,
+    saves: Throttle,
 }
 
 impl Driver {
     /// Saves the record if it has changed, and either the interval is over or the server is stopping. Returns whether it did.
     pub(super) fn save_acknowledged(&mut self, now: Now) -> bool {
-        if now.time < self.acknowledged.next_save && !self.shutdown.has_begun() {
+        if !self.acknowledged.saves.allows(now.time, INTERVAL) && !self.shutdown.has_begun() {
             return false;
         }
-        self.acknowledged.next_save = now.time + INTERVAL;
         let changed =
             self.peer.acknowledged().filter(|record| self.acknowledged.record.as_ref() != Some(record));
         let Some(record) = changed else { return false };

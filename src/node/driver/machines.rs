@@ -10,8 +10,9 @@ use futures::channel::oneshot;
 use parking_lot::Mutex;
 
 use super::{Completion, Driver};
+use crate::load::Throttle;
 use crate::machine::{MachineStatus, MachineTask, Machines, QueryTime};
-use crate::types::{Now, Time};
+use crate::types::Now;
 
 /// How long a task takes in a simulator, by default.
 const SIMULATED_TASK: Duration = Duration::from_millis(30);
@@ -23,7 +24,7 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 #[derive(Default)]
 pub(super) struct MachineLog {
     last: BTreeMap<String, MachineStatus>,
-    next_check: Time,
+    checks: Throttle,
 }
 
 impl Driver {
@@ -83,10 +84,9 @@ impl Driver {
     /// Logs the versions that have taken effect, and the machines with new slow calls.
     pub(super) fn log_machines(&mut self, now: Now) {
         let (log, server) = (&mut self.machine_log, self.server);
-        if now.time < log.next_check {
+        if !log.checks.allows(now.time, CHECK_INTERVAL) {
             return;
         }
-        log.next_check = now.time + CHECK_INTERVAL;
         for status in self.peer.machines() {
             let MachineStatus {
                 ref name,

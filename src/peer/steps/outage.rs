@@ -6,6 +6,7 @@
 
 use std::time::Duration;
 
+use crate::load::Throttle;
 use crate::types::Time;
 
 use super::not_serving::{Progress, Reason};
@@ -21,7 +22,7 @@ const SLOW_DISK: Duration = Duration::from_secs(5);
 #[derive(Debug)]
 pub(in crate::peer) struct Outage {
     since: Time,
-    next_warning: Time,
+    warnings: Throttle,
     /// The last progress, with the last established leader that the server has tried to join.
     progress: Progress,
     /// Whether the server was in an election when the outage was already lasting, and has made no progress since.
@@ -32,10 +33,10 @@ pub(in crate::peer) struct Outage {
 impl Outage {
     pub(in crate::peer) fn begin(now: Time, reason: &Reason) -> Self {
         // No event shows why a server that is far behind has sent its clients away.
-        let next_warning = if *reason == Reason::FarBehind { now } else { now + LASTING };
+        let first_warning = if *reason == Reason::FarBehind { now } else { now + LASTING };
         Self {
             since: now,
-            next_warning,
+            warnings: Throttle::not_before(first_warning),
             progress: Progress::default(),
             is_stalled: false,
             awaits_disk_since: None,
@@ -61,11 +62,7 @@ impl Outage {
 
     /// Returns whether the outage should be logged now. If so, the next warning is due after an interval.
     pub(in crate::peer) fn take_warning(&mut self, now: Time) -> bool {
-        let is_due = now >= self.next_warning;
-        if is_due {
-            self.next_warning = now + WARNING_INTERVAL;
-        }
-        is_due
+        self.warnings.allows(now, WARNING_INTERVAL)
     }
 
     pub(in crate::peer) fn is_lasting(&self, now: Time) -> bool {
