@@ -26,14 +26,27 @@ pub(crate) fn read(file: &Path, limit: u64) -> Result<Vec<u8>, RunError> {
     Ok(bytes)
 }
 
+/// Decodes UTF-8, or the encoding that a byte order mark names. Other bytes become U+FFFD, which the parsers accept only in comments.
+pub(crate) fn decode(bytes: &[u8]) -> String {
+    encoding_rs::UTF_8.decode(bytes).0.into_owned()
+}
+
+pub(crate) fn read_text(file: &Path, limit: u64) -> Result<String, RunError> {
+    Ok(decode(&read(file, limit)?))
+}
+
 pub(crate) fn read_properties(file: &Path) -> Result<Properties, RunError> {
-    let bytes = read(file, MAX_CONFIG_LEN)?;
-    Ok(Properties::parse(&file.display().to_string(), &Properties::decode(bytes)))
+    Ok(Properties::parse(&file.display().to_string(), &read_text(file, MAX_CONFIG_LEN)?))
 }
 
 /// Reads a file with a password, without the end of its line.
 pub(crate) fn read_secret(file: &Path) -> Result<String, RunError> {
-    Ok(Properties::decode(read(file, MAX_VALUE_LEN)?).trim_end_matches(['\r', '\n']).to_owned())
+    let text = read_text(file, MAX_VALUE_LEN)?;
+    if let Some(line) = text.lines().position(|line| line.contains(char::REPLACEMENT_CHARACTER)) {
+        let cause = format!("line {} is not valid UTF-8; save the file as UTF-8", line + 1);
+        return Err(RunError::Unusable { file: file.to_owned(), cause });
+    }
+    Ok(text.trim_end_matches(['\r', '\n']).to_owned())
 }
 
 /// Returns the lines without their ends, and without a byte order mark. A line that is not UTF-8 is an error of the kind

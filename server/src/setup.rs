@@ -155,8 +155,8 @@ pub(crate) fn read_files(file: &Path) -> Result<(Properties, Option<Properties>)
 }
 
 fn read_if_exists(file: &Path, limit: u64) -> Result<Option<String>, RunError> {
-    match input::read(file, limit) {
+    match input::read_text(file, limit) {
         Err(RunError::Unreadable { source, .. }) if source.kind() == io::ErrorKind::NotFound => Ok(None),
-        read => read.map(|bytes| Some(Properties::decode(bytes))),
+        read => read.map(Some),
     }
 }

@@ -72,6 +72,7 @@ pub(super) fn add(settings: &mut Settings, java: &JavaFlags) {
         }
         let Some(key) = key(&flag.name).filter(|key| !settings.has(key)) else { continue };
         let entry = Entry { key: key.to_owned(), value: flag.value.0.clone(), place: flag.place.clone() };
+        settings.check_encoding(&entry);
         let relaxes = has(&RELAXING, key) && parse_flag(&entry.value) != Some(false) && entry.value != "need";
         let is_protection = has(&RELAXING, key) || has(&PROTECTING, key);
         let error = match chosen.get(key) {

@@ -43,10 +43,7 @@ fn flag_is_found_wherever_a_start_script_takes_it_from() {
         &[("environment", &assigned("JAVA_OPTS"))],
         &[("zookeeper-env.sh", &assigned("SERVER_JVMFLAGS"))],
         &[("java.env", ". \"$ZOOCFGDIR/a\""), ("a", "source ${ZOOCFGDIR}/b"), ("b", &assigned("JVMFLAGS"))],
-        &[(
-            "java.env",
-            &format!("\u{feff}# a comment\rOWN='{SKIP}'\rJVMFLAGS=\"$JVMFLAGS \\\r $OWN $UNSET\"\r"),
-        )],
+        &[("java.env", &format!("# a comment\rOWN='{SKIP}'\rJVMFLAGS=\"$JVMFLAGS \\\r $OWN $UNSET\"\r"))],
         &[("java.env", &format!("JVMFLAGS=${{OTHER:-{SKIP}}}; JVMFLAGS+=\" -Xmx$(memory)\""))],
         &[(
             "java.env",

@@ -27,7 +27,7 @@ pub(crate) fn section(
     section: &str,
     property: Property<'_>,
 ) -> Result<Option<Options>, (usize, &'static str)> {
-    let (mut parser, mut found) = (Parser { rest: text.trim_start_matches('\u{feff}'), whole: text }, None);
+    let (mut parser, mut found) = (Parser { rest: text, whole: text }, None);
     while let Some(token) = parser.next()? {
         let Token::Text(name) = token else { return Err(parser.error("the name of a section")) };
         parser.expect('{', "`{` after the name of the section")?;
@@ -161,6 +161,9 @@ impl Parser<'_> {
             }
         };
         self.rest = characters.as_str();
+        if matches!(&token, Token::Text(text) if text.contains(char::REPLACEMENT_CHARACTER)) {
+            return Err(self.error("a valid encoding; save the file as UTF-8"));
+        }
         Ok(Some(token))
     }
 
@@ -208,7 +211,7 @@ mod tests {
 
     #[test]
     fn options_of_the_section_are_found() {
-        let text = "\u{feff}/* users */ Client { a.B required password=\"no\"; };\r\n\r\nServer { // the server\r\n  a.B required\r\n  \
+        let text = "/* users */ Client { a.B required password=\"no\"; };\r\n\r\nServer { // the server\r\n  a.B required\r\n  \
                     user_ann = \"p;//\\\"w\" \"user_b c\"='d' useKeyTab=true;\r\n};\r\n";
         let found = section(text, "Server").unwrap().unwrap();
         let found: Vec<_> = found.iter().map(|(name, value)| format!("{name}={value}")).collect();

@@ -54,6 +54,9 @@ impl Parsed {
         java: &JavaFlags,
     ) -> Self {
         let mut settings = Settings::new(file, properties);
+        for entry in properties.entries().iter().chain(dynamic.into_iter().flat_map(Properties::entries)) {
+            settings.check_encoding(entry);
+        }
         flags::add(&mut settings, java);
         let mut server = server(&mut settings, dynamic, java);
         server.tls.java_restrictions = java_tls::restrictions(&server, java);

@@ -28,6 +28,11 @@ pub struct Entry {
 }
 
 impl Entry {
+    /// Returns whether the file has bytes here that are not text.
+    pub(super) fn is_undecodable(&self) -> bool {
+        [&self.key, &self.value].iter().any(|text| text.contains(char::REPLACEMENT_CHARACTER))
+    }
+
     /// Returns `key=value` for a message: without a secret, and without characters that could control a terminal.
     pub(super) fn shown(&self) -> String {
         let key = self.key.to_ascii_lowercase();
@@ -60,7 +65,7 @@ impl Properties {
     #[must_use]
     pub fn parse(file: &str, text: &str) -> Self {
         let file: Arc<str> = file.into();
-        let entries = logical_lines(text.trim_start_matches('\u{feff}'))
+        let entries = logical_lines(text)
             .filter_map(|(line, text)| {
                 let (key, value) = split(&text);
                 let (key, value) = (unescape(key), unescape(value));
@@ -70,21 +75,6 @@ impl Properties {
             })
             .collect();
         Self { entries }
-    }
-
-    /// Decodes a file as UTF-8, or as Latin-1 (as Java does) if it is not valid UTF-8. Removes a byte order mark, which may
-    /// also announce UTF-16.
-    #[must_use]
-    pub fn decode(bytes: Vec<u8>) -> String {
-        let utf_16 = |rest: &[u8], unit: fn([u8; 2]) -> u16| {
-            String::from_utf16_lossy(&rest.as_chunks().0.iter().copied().map(unit).collect::<Vec<_>>())
-        };
-        match &bytes[..] {
-            [0xff, 0xfe, rest @ ..] => utf_16(rest, u16::from_le_bytes),
-            [0xfe, 0xff, rest @ ..] => utf_16(rest, u16::from_be_bytes),
-            [0xef, 0xbb, 0xbf, rest @ ..] | rest => str::from_utf8(rest)
-                .map_or_else(|_| rest.iter().copied().map(char::from).collect(), str::to_owned),
-        }
     }
 
     /// Returns the settings in the order of the file. A key that is written twice appears twice.
@@ -235,15 +225,6 @@ mod tests {
             read(text),
             [(5, "a".to_owned(), "1".to_owned()), (6, "b".to_owned(), "2# not a comment".to_owned()), c]
         );
-    }
-
-    #[test]
-    fn file_is_decoded_as_an_editor_has_saved_it() {
-        for marked in [&b"\xef\xbb\xbf1"[..], b"\xff\xfe1\0", b"\xfe\xff\x001"] {
-            assert_eq!(Properties::decode(marked.to_vec()), "1");
-        }
-        assert_eq!(Properties::decode(b"dir=/\xe4".to_vec()), "dir=/ä");
-        assert_eq!(Properties::decode("dir=/ä".as_bytes().to_vec()), "dir=/ä");
     }
 
     #[test]

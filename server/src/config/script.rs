@@ -37,7 +37,7 @@ pub(super) struct Command {
 ///
 /// Returns the line of a quote or a bracket that is not closed.
 pub(super) fn commands(text: &str) -> Result<Vec<Command>, usize> {
-    let text = text.trim_start_matches('\u{feff}').replace("\r\n", "\n").replace('\r', "\n");
+    let text = text.replace("\r\n", "\n").replace('\r', "\n");
     let mut reader = Reader { rest: text.chars().peekable(), line: 1 };
     let (mut commands, mut nesting, mut follows_test) = (Vec::new(), Nesting::default(), false);
     while reader.rest.peek().is_some() {

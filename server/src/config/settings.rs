@@ -73,6 +73,13 @@ impl Settings {
         &self.file
     }
 
+    /// Refuses an entry whose meaning depends on a guess of the file's encoding.
+    pub(super) fn check_encoding(&mut self, entry: &Entry) {
+        if entry.is_undecodable() {
+            self.problem(Problem::at(entry, "this line is not valid UTF-8", "save the file as UTF-8"));
+        }
+    }
+
     pub(super) fn problem(&mut self, problem: Problem) {
         if !self.problems.contains(&problem) && self.problems.len() < MAX_MESSAGES {
             self.problems.push(problem);

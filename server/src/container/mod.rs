@@ -124,9 +124,8 @@ fn prepare() -> Result<PathBuf, RunError> {
         );
     }
     let my_id = settings.data_dir.join("myid");
-    let old = input::read(&my_id, MAX_VALUE_LEN).ok().map(|old| String::from_utf8_lossy(&old).into_owned());
-    let old =
-        old.as_deref().map(|old| old.trim_start_matches('\u{feff}').trim()).filter(|old| !old.is_empty());
+    let old = input::read_text(&my_id, MAX_VALUE_LEN).ok();
+    let old = old.as_deref().map(str::trim).filter(|old| !old.is_empty());
     let id = setup::id_from_variables(&settings, old)?;
     if old.is_none() && !settings.data_dir.as_os_str().is_empty() {
         write(&my_id, &format!("{id}\n"))?;

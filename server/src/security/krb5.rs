@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use crate::config::{LoginSettings, Properties};
+use crate::config::LoginSettings;
 use crate::error::RunError;
 use crate::input::{self, MAX_CONFIG_LEN};
 
@@ -36,7 +36,7 @@ fn realm_in(file: &Path, files_left: &mut usize) -> Option<String> {
     if !file.is_file() {
         return None;
     }
-    let text = Properties::decode(input::read(file, MAX_CONFIG_LEN).ok()?);
+    let text = input::read_text(file, MAX_CONFIG_LEN).ok()?;
     let mut section = "";
     for line in text.lines().map(str::trim) {
         let realm = if line.starts_with('[') {

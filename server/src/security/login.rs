@@ -8,7 +8,7 @@ use quorate_zookeeper::Access;
 use super::kerberos::add as with_kerberos;
 use super::keytab::Keytab;
 use crate::config::jaas::{self, Options, Property};
-use crate::config::{JAAS, LoginSettings, Properties};
+use crate::config::{JAAS, LoginSettings};
 use crate::error::RunError;
 use crate::input::{self, MAX_STORE_LEN};
 
@@ -18,7 +18,7 @@ pub(crate) fn read_jaas(
     section: &str,
     property: Property<'_>,
 ) -> Result<Option<Options>, RunError> {
-    let text = Properties::decode(input::read(file, MAX_STORE_LEN)?);
+    let text = input::read_text(file, MAX_STORE_LEN)?;
     jaas::section(&text, section, property).map_err(|(line, expected)| RunError::Unusable {
         file: file.to_owned(),
         cause: format!("line {line} is missing {expected}"),

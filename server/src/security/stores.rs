@@ -3,8 +3,6 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use p12_keystore::{KeyStore, KeyStoreEntry, Pkcs12ImportPolicy};
 use pkcs8::EncryptedPrivateKeyInfoRef;
@@ -14,7 +12,7 @@ use quorate_zookeeper::{ClientTls, ClientTlsConfig};
 
 use super::chain;
 use super::{Content, DAMAGED, WRONG_PASSWORD, jks};
-use crate::config::{ClientAuth, ClientTlsSettings, Properties, ServerSettings, Store, Stores};
+use crate::config::{ClientAuth, ClientTlsSettings, ServerSettings, Store, Stores};
 use crate::error::RunError;
 use crate::input::{self, MAX_STORE_LEN};
 
@@ -118,7 +116,7 @@ fn read(store: &Store, file: &Path) -> Result<Content, RunError> {
     } else if matches!(bytes[..], [0x30, 0x80..=0x84, ..]) {
         pkcs12(&bytes, &password)
     } else {
-        pem(&Properties::decode(bytes), &password)
+        read_pem(&input::decode(&bytes), &password)
     };
     content.map_err(|cause| match cause {
         WRONG_PASSWORD => unusable(file, format!("{cause}; check {}.password", store.name)),
@@ -161,21 +159,20 @@ fn pkcs12(bytes: &[u8], password: &str) -> Result<Content, &'static str> {
     Ok(Content { has_unmarked: store.entries().count() > marked, ..Content::with_keys(keys, others) })
 }
 
-/// Reads the blocks of PEM, however their lines are broken or indented.
-fn pem(text: &str, password: &str) -> Result<Content, &'static str> {
+fn read_pem(text: &str, password: &str) -> Result<Content, &'static str> {
+    if text.contains("Proc-Type:") {
+        return Err(
+            "its key uses OpenSSL's legacy encryption, which is not supported; convert it with openssl pkcs8 -topk8",
+        );
+    }
+    // No block has headers now. But a blank line would make the lines before it look like some.
+    let blocks = pem::parse_many(text.replace(['\r', '\n'], " ")).map_err(|_| DAMAGED)?;
+    if blocks.len() < text.matches("-----BEGIN ").count() {
+        return Err("a PEM block has no END line, so the file may be truncated");
+    }
     let mut content = Content::default();
-    let blocks: Vec<_> = text.split("-----BEGIN ").skip(1).collect();
     for block in &blocks {
-        let (label, rest) = block.split_once("-----").ok_or(DAMAGED)?;
-        let (body, _) = rest
-            .split_once("-----END ")
-            .ok_or("a PEM block has no END line, so the file may be truncated")?;
-        if body.contains("ENCRYPTED") {
-            return Err(
-                "its key uses OpenSSL's legacy encryption, which is not supported; convert it with openssl pkcs8 -topk8",
-            );
-        }
-        let der = STANDARD.decode(body.split_whitespace().collect::<String>()).map_err(|_| DAMAGED)?;
+        let (label, der) = (block.tag(), block.contents().to_vec());
         match label {
             CERTIFICATE | "X509 CERTIFICATE" => content.chain.push(der),
             "ENCRYPTED PRIVATE KEY" => {
@@ -194,6 +191,5 @@ fn pem(text: &str, password: &str) -> Result<Content, &'static str> {
 }
 
 fn encode(label: &str, items: &[Vec<u8>]) -> Bytes {
-    let block = |der| format!("-----BEGIN {label}-----\n{}\n-----END {label}-----\n", STANDARD.encode(der));
-    items.iter().map(block).collect::<String>().into()
+    pem::encode_many(&items.iter().map(|der| pem::Pem::new(label, der.clone())).collect::<Vec<_>>()).into()
 }
