@@ -167,7 +167,7 @@ fn parse(servers: &str) -> Result<Ensemble, Box<dyn Error>> {
 }
 
 fn ask_members(settings: &ServerSettings) -> Result<String, Box<dyn Error>> {
-    let (code, body) = command::ask(settings, "GET /members", &[])?;
+    let (code, body) = command::ask(settings, "/members", None)?;
     let text = command::text(body)?;
     if code == 200 { Ok(text) } else { Err(text.into()) }
 }
@@ -216,7 +216,7 @@ fn change(config: &Path, change: &MemberChange) -> Result<String, Box<dyn Error>
     check_addresses(&setup, &current, &change.apply(&current)?)?;
     let request = serde_json::to_vec(change)?;
     loop {
-        let (code, body) = command::ask(settings, "POST /members", &request)?;
+        let (code, body) = command::ask(settings, "/members", Some(&request))?;
         match (code, command::text(body)?) {
             (200, members) => return Ok(format!("The members are now:\n{members}")),
             (202, _) => {

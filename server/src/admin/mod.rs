@@ -56,8 +56,8 @@ use quorate_zookeeper::{ClientTls, Service};
 use tokio::net::TcpListener;
 use tokio::time::sleep;
 
-use self::guard::{AdminListener, Caller};
 use self::key::Key;
+use self::listener::Listener;
 use self::other_servers::OtherServers;
 use crate::backup_schedule::ScheduleState;
 use crate::config::{ServerPlan, ServerSettings};
@@ -171,11 +171,7 @@ impl Admin {
         let router = self.router().layer(from_fn_with_state(Arc::clone(&self), guard::check));
         let router =
             if is_loopback { router.layer(from_fn_with_state((), require_loopback_host)) } else { router };
-        axum::serve(
-            AdminListener::new(listener, self.tls.clone()),
-            router.into_make_service_with_connect_info::<Caller>(),
-        )
-        .await
+        Listener::new(self.tls.clone(), router).serve(listener).await
     }
 
     /// Serves only the metrics and the health checks at this listener, without a log-in.
@@ -187,7 +183,7 @@ impl Admin {
         let router = Router::new()
             .route("/metrics", get(metrics::show))
             .route_service("/health/{check}", self.common.clone());
-        axum::serve(AdminListener::new(listener, None), router.with_state(self)).await
+        Listener::new(None, router.with_state(self)).serve(listener).await
     }
 }
 

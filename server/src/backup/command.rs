@@ -111,7 +111,7 @@ fn request(BackupOptions { config, secret, .. }: &BackupOptions) -> Result<Box<d
     if let Some(operator) = secret.operator(config)? {
         return Ok(Box::new(SyncIoBridge::new(Handle::current().block_on(operator.backup())?)));
     }
-    match command::ask(&Setup::load(config)?.settings, "GET /backup", &[])? {
+    match command::ask(&Setup::load(config)?.settings, "/backup", None)? {
         (200, response) => Ok(Box::new(response)),
         (_, refusal) => Err(command::text(refusal)?.into()),
     }
