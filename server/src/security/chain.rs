@@ -1,19 +1,26 @@
 //! Facts about a server's own certificates.
 
+use std::net::IpAddr;
+
 use jiff::Timestamp;
 use quorate::hooks::Validity;
-use x509_parser::certificate::X509Certificate;
-use x509_parser::extensions::GeneralName;
-use x509_parser::parse_x509_certificate;
+use x509_cert::certificate::{CertificateInner, Raw, TbsCertificateInner};
+use x509_cert::der::Decode as _;
+use x509_cert::der::oid::db::rfc4519::COMMON_NAME;
+use x509_cert::ext::pkix::SubjectAltName;
+use x509_cert::ext::pkix::name::GeneralName;
 
-pub(super) fn parse(der: &[u8]) -> Option<X509Certificate<'_>> {
-    parse_x509_certificate(der).ok().map(|(_, certificate)| certificate)
+pub(super) type Fields = TbsCertificateInner<Raw>;
+
+pub(super) fn parse(der: &[u8]) -> Option<Fields> {
+    Some(CertificateInner::<Raw>::from_der(der).ok()?.tbs_certificate().clone())
 }
 
 pub(super) fn validity(der: &[u8]) -> Option<Validity> {
-    let certificate = parse(der)?;
-    let period = certificate.validity();
-    Some(Validity::new(period.not_before.timestamp(), period.not_after.timestamp()))
+    let period = *parse(der)?.validity();
+    let [from, until] =
+        [period.not_before, period.not_after].map(|time| time.to_unix_duration().as_secs().cast_signed());
+    Some(Validity::new(from, until))
 }
 
 pub(super) fn is_valid_now(der: &[u8]) -> bool {
@@ -21,19 +28,18 @@ pub(super) fn is_valid_now(der: &[u8]) -> bool {
 }
 
 /// Returns the host names and addresses for which a certificate is valid.
-pub(super) fn hosts(certificate: &X509Certificate<'_>) -> Vec<String> {
-    let names = certificate.subject_alternative_name().ok().flatten().into_iter();
-    let host = |name: &GeneralName<'_>| match name {
-        GeneralName::DNSName(name) => Some((*name).to_owned()),
-        GeneralName::IPAddress(bytes) => {
-            let v4 = <[u8; 4]>::try_from(*bytes).map(std::net::IpAddr::from);
-            v4.or_else(|_| <[u8; 16]>::try_from(*bytes).map(Into::into))
-                .ok()
-                .map(|address| address.to_string())
+pub(super) fn hosts(certificate: &Fields) -> Vec<String> {
+    let names = certificate.get_extension::<SubjectAltName>().ok().flatten().into_iter();
+    let host = |name| match name {
+        GeneralName::DnsName(name) => Some(name.to_string()),
+        GeneralName::IpAddress(bytes) => {
+            let v4 = <[u8; 4]>::try_from(bytes.as_bytes()).map(IpAddr::from);
+            Some(v4.or_else(|_| <[u8; 16]>::try_from(bytes.as_bytes()).map(Into::into)).ok()?.to_string())
         }
         _ => None,
     };
-    let hosts: Vec<_> = names.flat_map(|names| &names.value.general_names).filter_map(host).collect();
-    let common = certificate.subject().iter_common_name().last().and_then(|name| name.as_str().ok());
+    let hosts: Vec<_> = names.flat_map(|(_, names)| names.0).filter_map(host).collect();
+    let common = certificate.subject().iter().filter(|attribute| attribute.oid == COMMON_NAME).last();
+    let common = common.and_then(|name| str::from_utf8(name.value.value()).ok());
     if hosts.is_empty() { Vec::from_iter(common.map(str::to_owned)) } else { hosts }
 }

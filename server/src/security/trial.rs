@@ -9,8 +9,12 @@ use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use rustls::{CertificateError, ClientConfig, DigitallySignedStruct, Error, SignatureScheme};
 use tokio_rustls::TlsConnector;
-use x509_parser::oid_registry::{OID_KEY_TYPE_EC_PUBLIC_KEY, OID_SIG_ED25519};
-use x509_parser::public_key::PublicKey;
+use x509_cert::der::Decode as _;
+use x509_cert::der::asn1::UintRef;
+use x509_cert::der::oid::db::rfc5280::{ANY_EXTENDED_KEY_USAGE, ID_KP_CLIENT_AUTH, ID_KP_SERVER_AUTH};
+use x509_cert::der::oid::db::rfc5912::{ID_EC_PUBLIC_KEY, RSA_ENCRYPTION};
+use x509_cert::der::oid::db::rfc8410::ID_ED_25519;
+use x509_cert::ext::pkix::{ExtendedKeyUsage, KeyUsage};
 
 use super::chain;
 use super::stores::Pem;
@@ -35,13 +39,15 @@ pub(crate) async fn run(pem: &Pem, settings: &ClientTlsSettings) -> Trial {
         return trial;
     };
     trial.hosts = chain::hosts(&parsed);
-    if parsed.key_usage().ok().flatten().is_some_and(|usage| !usage.value.digital_signature()) {
+    if parsed.get_extension::<KeyUsage>().ok().flatten().is_some_and(|(_, usage)| !usage.digital_signature())
+    {
         trial.problems.push(format!(
             "the key usage of the certificate in {store} lacks digitalSignature; reissue the certificate with that usage"
         ));
     }
-    let purposes = parsed.extended_key_usage().ok().flatten().map(|purposes| purposes.value);
-    if purposes.is_some_and(|purposes| !purposes.server_auth && !purposes.any) {
+    let purposes = parsed.get_extension::<ExtendedKeyUsage>().ok().flatten();
+    let lacks = |purpose| purposes.as_ref().is_some_and(|(_, purposes)| !purposes.0.contains(&purpose));
+    if lacks(ID_KP_SERVER_AUTH) && lacks(ANY_EXTENDED_KEY_USAGE) {
         trial.problems.push(format!(
             "the extended key usage of the certificate in {store} lacks serverAuth; reissue the certificate with that usage"
         ));
@@ -67,14 +73,11 @@ pub(crate) async fn run(pem: &Pem, settings: &ClientTlsSettings) -> Trial {
         findings.extend(unusable.iter().map(|name| format!("{}; replace it", text(name))));
         return trial;
     }
-    let issuers: Vec<_> =
-        chain.iter().filter_map(|der| Some(chain::parse(der)?.issuer().as_raw().to_vec())).collect();
+    let issuers: Vec<_> = chain.iter().filter_map(|der| Some(chain::parse(der)?.issuer().clone())).collect();
     let is_issuer = |der: &CertificateDer<'_>| {
-        der == own
-            || chain::parse(der)
-                .is_some_and(|root| issuers.iter().any(|name| name == root.subject().as_raw()))
+        der == own || chain::parse(der).is_some_and(|root| issuers.contains(root.subject()))
     };
-    if !authorities.iter().any(is_issuer) || purposes.is_some_and(|purposes| !purposes.client_auth) {
+    if !authorities.iter().any(is_issuer) || lacks(ID_KP_CLIENT_AUTH) {
         let issuer = parsed.issuer().to_string();
         trial.notes.push(format!(
             "no client certificate was tried, because the certificate in {store} cannot be used as one; clients must trust {issuer:?}"
@@ -90,10 +93,15 @@ pub(crate) async fn run(pem: &Pem, settings: &ClientTlsSettings) -> Trial {
 /// Returns the subject of an authority whose signatures cannot be verified.
 fn unusable_authority(der: &[u8]) -> Option<String> {
     let authority = chain::parse(der)?;
-    let key = authority.public_key();
-    let is_usable = match key.parsed() {
-        Ok(PublicKey::RSA(key)) => (2_040..=8_192).contains(&key.key_size()),
-        _ => [OID_KEY_TYPE_EC_PUBLIC_KEY, OID_SIG_ED25519].contains(&key.algorithm.algorithm),
+    let key = authority.subject_public_key_info();
+    let is_usable = match key.algorithm.oid {
+        // The modulus comes first, and must have 2,048 to 8,192 bits.
+        RSA_ENCRYPTION => {
+            Vec::<UintRef<'_>>::from_der(key.subject_public_key.raw_bytes()).is_ok_and(|numbers| {
+                numbers.first().is_some_and(|modulus| (256..=1_024).contains(&modulus.as_bytes().len()))
+            })
+        }
+        other => [ID_EC_PUBLIC_KEY, ID_ED_25519].contains(&other),
     };
     (!is_usable).then(|| authority.subject().to_string())
 }
