@@ -59,6 +59,15 @@ impl NodeConfig {
         }
     }
 
+    /// Replaces the peer's limits. [`outbound`](Self::outbound) follows them, unless the host has set it.
+    #[cfg(feature = "tokio-no-provider")]
+    pub(crate) fn set_limits(&mut self, limits: Limits) {
+        if self.outbound == outbound(&self.peer.limits) {
+            self.outbound = outbound(&limits);
+        }
+        self.peer.limits = limits;
+    }
+
     /// Checks the configuration.
     ///
     /// # Errors

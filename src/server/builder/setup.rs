@@ -1,11 +1,13 @@
-//! Decides which settings of the builder can be combined, and parses them into three choices.
+//! Decides which settings of the builder can be combined, and parses them into the settings of the node and three choices.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::Arc;
 
 use super::{OpenStorage, ServerBuilder};
+use crate::consensus::Founders;
 use crate::node::NodeConfig;
+use crate::peer::{Ensemble, PeerConfig};
 use crate::server::StartError;
 use crate::storage::{Storage, StorageError};
 use crate::transport::Transport;
@@ -15,6 +17,8 @@ use crate::types::{ClusterId, ServerId};
 
 /// The choices of the host. The start checks their values where it uses them.
 pub(in crate::server) struct Setup {
+    /// Its identity is a placeholder, unless the members come from the `config`.
+    node: NodeConfig,
     members: Members,
     network: Network,
     store: Store,
@@ -22,7 +26,7 @@ pub(in crate::server) struct Setup {
 
 impl Setup {
     /// Parses the settings. Of several mistakes, reports the first in the order of this function.
-    pub(in crate::server) fn parse(builder: &ServerBuilder) -> Result<Self, StartError> {
+    pub(in crate::server) fn parse(builder: &mut ServerBuilder) -> Result<Self, StartError> {
         check_missing_secret(builder)?;
         if let Some(for_seeds) = setting_for_seeds(builder)
             && let Some(other) = setting_for_list(builder).or(setting_with_fixed_id(builder))
@@ -32,7 +36,11 @@ impl Setup {
         let store = Store::parse(builder)?;
         let members = Members::parse(builder)?;
         let network = Network::parse(builder)?;
-        Ok(Self { members, network, store })
+        Ok(Self { node: node_settings(builder, &members)?, members, network, store })
+    }
+
+    pub(in crate::server) fn node(&self) -> &NodeConfig {
+        &self.node
     }
 
     pub(in crate::server) fn members(&self) -> &Members {
@@ -62,8 +70,8 @@ pub(in crate::server) enum Members {
     /// From the replicas that its seeds lead to. This is the default, so the seeds may be missing.
     Seeds,
     List(MemberList),
-    /// From a whole configuration, which has a fixed list too.
-    Config(Box<NodeConfig>),
+    /// From the `config`, which has a fixed list too.
+    Config,
 }
 
 pub(in crate::server) struct MemberList {
@@ -76,9 +84,14 @@ pub(in crate::server) struct MemberList {
 impl Members {
     fn parse(builder: &ServerBuilder) -> Result<Self, StartError> {
         if let Some(config) = &builder.config {
-            return match setting_for_list(builder) {
-                Some(for_list) => Err(conflict(for_list, "config")),
-                None => Ok(Self::Config(Box::new(config.clone()))),
+            let lists_members = config.peer.standalone || config.peer.ensemble.members().count() > 1;
+            return match (setting_for_list(builder), setting_for_seeds(builder)) {
+                (Some(for_list), _) => Err(conflict(for_list, "config")),
+                (None, Some(for_seeds)) if lists_members => Err(StartError::Settings(format!(
+                    "`{for_seeds}` does not go with a `config` that is standalone or lists other servers; remove one"
+                ))),
+                (None, Some(_)) => Ok(Self::Seeds),
+                (None, None) => Ok(Self::Config),
             };
         }
         let Some((own, mut addresses)) = builder.members.clone() else { return Ok(Self::Seeds) };
@@ -213,6 +226,31 @@ impl Store {
     }
 }
 
+/// Applies the builder's edits to the `config`, or else to the defaults.
+fn node_settings(builder: &mut ServerBuilder, members: &Members) -> Result<NodeConfig, StartError> {
+    let one = ServerId::new(1);
+    let defaults = || PeerConfig::new(ClusterId::new(1), one, Ensemble::majority([one]), [0; 32]).into();
+    let mut node = builder.config.clone().unwrap_or_else(defaults);
+    let (given, waited) = (node.peer.chosen_founders.take(), node.peer.founding.waits_for_sync);
+    builder.edits.drain(..).for_each(|edit| edit(&mut node));
+    let PeerConfig { founding, chosen_founders: chosen, .. } = &mut node.peer;
+    if given == Some(Founders::Nobody) && *chosen == Some(Founders::AllVoters) {
+        return Err(conflict("may_found(true)", "set_founds_when_all_are_new(false)"));
+    }
+    if waited && !founding.waits_for_sync {
+        return Err(conflict("waits_for_sync(false)", "set_waits_for_sync(true)"));
+    }
+    founding.founders = match members {
+        // The autopilot decides, and formats the storage of each founder.
+        Members::Seeds => Founders::Declared,
+        Members::List(_) => chosen.unwrap_or(Founders::AllVoters),
+        Members::Config => chosen.unwrap_or(founding.founders),
+    };
+    *chosen = chosen.or(given);
+    node.peer.has_seeds = matches!(members, Members::Seeds);
+    Ok(node)
+}
+
 fn check_missing_secret(builder: &ServerBuilder) -> Result<(), StartError> {
     if builder.streams.is_some() && builder.secret.is_none() && builder.security.is_none() {
         let problem = "anyone who reaches the host's port could join through `streams`; set a `secret`, or a `security`";
@@ -246,11 +284,7 @@ fn setting_for_list(builder: &ServerBuilder) -> Option<&'static str> {
 
 /// Returns a setting whose value was made for one server id. A replica with seeds learns its id only later.
 fn setting_with_fixed_id(builder: &ServerBuilder) -> Option<&'static str> {
-    first_set(&[
-        ("config", builder.config.is_some()),
-        ("transport", builder.transport.is_some()),
-        ("storage", builder.storage.is_some()),
-    ])
+    first_set(&[("transport", builder.transport.is_some()), ("storage", builder.storage.is_some())])
 }
 
 fn setting_for_port(builder: &ServerBuilder) -> Option<&'static str> {

@@ -6,6 +6,7 @@ use std::time::Duration;
 use super::autopilot::Settings;
 use crate::backup::{BackupError, FoundingOptions};
 use crate::consensus::Founders;
+use crate::peer::PeerConfig;
 use crate::server::{MAX_VOTERS, ReplicaError, ServerBuilder, StartError};
 use crate::types::HostPort;
 use crate::types::address::AddressParts;
@@ -16,7 +17,10 @@ const REPLACE_AFTER: Duration = Duration::from_secs(60);
 /// The longest name of an ensemble or a zone, in bytes.
 const MAX_NAME_LEN: usize = 256;
 
-pub(in crate::server) fn settings_of(builder: &ServerBuilder) -> Result<Settings, StartError> {
+pub(in crate::server) fn settings_of(
+    builder: &ServerBuilder,
+    peer: &PeerConfig,
+) -> Result<Settings, StartError> {
     let (Some(address), Some(seeds)) = (&builder.address, &builder.seeds) else {
         return Err(no_members());
     };
@@ -52,10 +56,10 @@ pub(in crate::server) fn settings_of(builder: &ServerBuilder) -> Result<Settings
         name: checked_name("name", builder.name.as_deref())?,
         zone: checked_name("zone", builder.zone.as_deref())?,
         voters: checked_voters(builder.voters.unwrap_or(3))?,
-        may_found: builder.founders != Some(Founders::Nobody),
+        may_found: peer.chosen_founders != Some(Founders::Nobody),
         replace_after: builder.replace_after.unwrap_or(Some(REPLACE_AFTER)),
         stop_timeout: builder.stop_timeout,
-        old_leases: builder.backup.as_ref().map(|_| builder.timing.clone().unwrap_or_default().session_max),
+        old_leases: builder.backup.as_ref().map(|_| peer.timing.session_max),
     })
 }
 

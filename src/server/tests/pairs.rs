@@ -18,7 +18,7 @@ const OWN: ServerId = ServerId::new(1);
 
 type Set = fn(ServerBuilder) -> ServerBuilder;
 
-const SETTINGS: [(&str, Set); 22] = [
+pub(super) const SETTINGS: [(&str, Set); 22] = [
     ("address", |it| it.address("127.0.0.1:1")),
     ("seeds", |it| it.seeds(["127.0.0.1:1"])),
     ("voters", |it| it.voters(1)),

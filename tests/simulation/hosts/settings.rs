@@ -25,7 +25,7 @@ async fn serves(world: &World, replica: &Replica) -> bool {
 #[test]
 fn servers_bootstrap_nothing_if_the_builder_or_the_config_forbids_it() {
     for (in_config, may_found, bootstraps) in
-        [(None, true, true), (Some(true), false, false), (Some(false), true, false)]
+        [(None, true, true), (Some(true), false, false), (Some(false), false, false)]
     {
         check(0..1, async |world: World| {
             let servers = [1, 2].map(|id| {
