@@ -275,7 +275,7 @@ impl Interval {
     fn new(limits: &Limits, nodes: usize, state_len: u64) -> Self {
         Self {
             transactions: limits.snapshot_every.saturating_mul((nodes as u64 / NODES_PER_INTERVAL).max(1)),
-            min_len: if limits.snapshot_every == Limits::SNAPSHOT_EVERY { state_len } else { 0 },
+            min_len: if limits.snapshot_every >= Limits::SNAPSHOT_EVERY { state_len } else { 0 },
             max_len: limits.snapshot_len.max(state_len),
         }
     }
@@ -323,7 +323,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_default_waits_until_the_log_has_the_size_of_the_state() {
+    fn default_and_larger_limits_wait_until_the_log_has_the_size_of_the_state() {
         const STATE: u64 = 100 << 20;
         let is_due = |snapshot_every, applied_len, has_turn| {
             let schedule =
@@ -332,6 +332,6 @@ mod tests {
         };
         assert!(!is_due(100_000, STATE - 1, true) && is_due(100_000, STATE, true));
         assert!(!is_due(100_000, 2 * STATE - 1, false) && is_due(100_000, 2 * STATE, false));
-        assert!(is_due(100_001, 1, true));
+        assert!(is_due(99_999, 1, true) && !is_due(100_001, STATE - 1, true));
     }
 }
