@@ -24,8 +24,7 @@ pub(super) struct Source {
 
 impl Source {
     pub(super) fn new(client: &Client, path: ZnodePath) -> Self {
-        let last_good =
-            client.host_state().and_then(|server| server.expired_configs.lock().get(&path).cloned());
+        let last_good = client.expired_configs().lock().get(&path).cloned();
         Self { client: client.clone(), path, modified: None, last_good, problem: None }
     }
 
@@ -40,30 +39,29 @@ impl Source {
         if let (Some(NodeData { stat, .. }), Some(Ok(_))) = (&node, &value) {
             tracing::info!(path = self.path.as_str(), version = stat.version, zxid = %stat.mzxid, "loaded a version of the configuration");
         }
-        if let Some(server) = self.client.host_state() {
-            let path = self.path.to_string();
-            let problem = match &value {
-                Some(Ok(_)) => {
-                    self.last_good = data;
-                    server.expired_configs.lock().remove(&self.path);
-                    None
-                }
-                Some(Err(error)) => Some(EnsembleProblem::InvalidConfig { path, cause: error.clone() }),
-                None if self.last_good.is_some() => Some(EnsembleProblem::DeletedConfig { path }),
-                None => None,
-            };
-            self.problem = problem.map(|problem| server.add_problem(problem));
-        }
+        let path = self.path.to_string();
+        let problem = match &value {
+            Some(Ok(_)) => {
+                self.last_good = data;
+                self.client.expired_configs().lock().remove(&self.path);
+                None
+            }
+            Some(Err(error)) => Some(EnsembleProblem::InvalidConfig { path, cause: error.clone() }),
+            None if self.last_good.is_some() => Some(EnsembleProblem::DeletedConfig { path }),
+            None => None,
+        };
+        self.problem =
+            problem.zip(self.client.host_state()).map(|(problem, server)| server.add_problem(problem));
         Some(value?.map_err(|error| RecipeError::undecodable(&self.path, error)))
     }
 
     /// Leaves the last good data to the next session, if this one has expired. Otherwise the process is done with that data.
     pub(super) fn end(&mut self) {
-        let Some((server, data)) = self.client.host_state().zip(self.last_good.take()) else { return };
+        let Some(data) = self.last_good.take() else { return };
         if self.client.state() == SessionState::Expired {
-            server.expired_configs.lock().insert(self.path.clone(), data);
+            self.client.expired_configs().lock().insert(self.path.clone(), data);
         } else {
-            server.expired_configs.lock().remove(&self.path);
+            self.client.expired_configs().lock().remove(&self.path);
         }
     }
 

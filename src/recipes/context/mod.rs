@@ -19,13 +19,15 @@ pub(crate) use service::{Service, is_admitted};
 pub(super) use turns::Turn;
 
 use crate::client::Client;
-use crate::node::HostState;
+use crate::node::{ExpiredConfigs, HostState};
 
 #[derive(Default)]
 pub(super) struct Context {
     /// That of the server that has started the client.
     server: OnceLock<Arc<HostState>>,
     service: OnceLock<Box<dyn service::Service>>,
+    /// Shared with the sessions before and after this one.
+    pub(super) expired_configs: OnceLock<Arc<ExpiredConfigs>>,
     turns: turns::Turns,
     shares: shares::Shares,
     lines: lines::Lines,
@@ -36,5 +38,11 @@ pub(super) struct Context {
 impl Context {
     pub(super) fn of(client: &Client) -> &Self {
         client.attachment()
+    }
+}
+
+impl Client {
+    pub(super) fn expired_configs(&self) -> &ExpiredConfigs {
+        Context::of(self).expired_configs.get_or_init(Arc::default)
     }
 }

@@ -12,6 +12,7 @@ impl Client {
     #[cfg(feature = "tokio-no-provider")]
     pub(crate) fn report_to(&self, server: &Arc<HostState>) {
         Context::of(self).server.get_or_init(|| Arc::clone(server));
+        Context::of(self).expired_configs.get_or_init(|| Arc::clone(&server.expired_configs));
     }
 
     pub(in crate::recipes) fn host_state(&self) -> Option<&Arc<HostState>> {

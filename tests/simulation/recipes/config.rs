@@ -1,10 +1,13 @@
+use std::cell::RefCell;
+
 use futures::FutureExt as _;
 use serde::Deserialize;
 
-use quorate::recipes::{Config, RecipeError};
+use quorate::client::Client;
+use quorate::recipes::{Config, RecipeError, across_sessions};
 use quorate_sim::World;
 
-use super::support::{SEEDS, TIMEOUT, assert_nothing_left, check};
+use super::support::{SEEDS, TIMEOUT, assert_nothing_left, check, open};
 
 #[derive(PartialEq, Debug, Deserialize)]
 struct Limits {
@@ -94,5 +97,35 @@ fn panic_in_decoding_is_a_mistake_of_the_data() {
         assert!(matches!(changes.next().await, Some(Err(RecipeError::Undecodable { .. }))));
         client.put("/n", "1").await.unwrap();
         assert!(matches!(changes.next().await, Some(Ok(_))));
+    });
+}
+
+#[test]
+fn last_good_value_reaches_the_next_session_of_a_client_without_a_server() {
+    check(0..2, async |world: World| {
+        let (process, writer, seen) = (world.process(), world.client(), RefCell::new(Vec::new()));
+        writer.put("/n", "7").await.unwrap();
+        let work = async |client: Client| {
+            let config = Config::follow(&client, "/n", 0).await?;
+            seen.borrow_mut().push(*config.get());
+            if seen.borrow().len() == 1 {
+                std::future::pending::<()>().await;
+            }
+            Ok::<_, RecipeError>(())
+        };
+        let spoil_and_expire = async {
+            while seen.borrow().is_empty() {
+                world.sleep(TIMEOUT / 10).await;
+            }
+            writer.set("/n", "seven").await.unwrap();
+            process.expire_session().await;
+            process.reconnect();
+        };
+        futures::future::join(across_sessions(open(&process), &work), spoil_and_expire)
+            .await
+            .0
+            .unwrap()
+            .unwrap();
+        assert_eq!(*seen.borrow(), [7, 7]);
     });
 }
