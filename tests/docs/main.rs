@@ -10,6 +10,7 @@ mod links;
 mod list;
 mod markdown;
 mod method_order;
+mod private_items;
 mod reference;
 mod repository;
 mod scenarios;
