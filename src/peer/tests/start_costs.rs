@@ -7,9 +7,10 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
 use super::cluster::{Cluster, sid};
 use super::machines::use_machines;
+use super::members::{list, replace, voters};
 use super::releases::{Before, Program, add, machine, problems, restart};
 use crate::machine::{Context, Machine, MachineError, Machines};
-use crate::peer::{Ensemble, EnsembleProblem, Halt, Input, PeerConfig, PeerEvent};
+use crate::peer::{Ensemble, EnsembleProblem, Halt, Input, PeerConfig, PeerEvent, Request};
 
 thread_local! {
     static CLONES: Cell<usize> = const { Cell::new(0) };
@@ -250,4 +251,20 @@ fn start_of_another_server_shows_only_for_a_small_state_that_it_cannot_be_saved(
         }
         IS_READABLE.set(true);
     }
+}
+
+#[test]
+fn change_waits_until_its_new_quorum_needs_no_unverified_server() {
+    let mut cluster = fleet(with::<Large>, 3);
+    cluster.stop(sid(2));
+    cluster.stalled_tasks.push(sid(4));
+    restart(&mut cluster, 4, with::<Careless>);
+    cluster.run_for(Duration::from_secs(3));
+    let admin = cluster.connect_admin(sid(1));
+    cluster.send(admin, Request::ChangeMembers(replace(3, 4)));
+    cluster.run_for(Duration::from_secs(5));
+    assert_eq!(voters(&cluster, 1), list(&[1, 2, 3]), "only server 1 of the new voters is verified");
+
+    cluster.start(sid(2));
+    cluster.run_until("two verified servers form the new quorum", |c| voters(c, 1) == list(&[1, 2, 4]));
 }
