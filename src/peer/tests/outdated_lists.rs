@@ -150,6 +150,32 @@ fn ensemble_shrinks_by_editing_although_it_grew_without_some_who_had_agreed() {
 }
 
 #[test]
+fn ensemble_shrinks_by_editing_although_too_few_that_agreed_were_synced_when_it_grew() {
+    let (three, five) = (in_network("zk", &[1, 2, 3]), in_network("zk", &[1, 2, 3, 4, 5]));
+    // Each file has a client port of its own, so no list tells anything about that of another server.
+    let own_five = |server: u64| {
+        five.clone().with_address(sid(server), format!("zk{server}:1:2;218{server}").parse().unwrap())
+    };
+    // With the second pair, the leader that has begun the change is down, and its successor completes it.
+    for (agreeing, other) in [([1, 2], 3), ([3, 2], 1)] {
+        let mut cluster = Cluster::of(three.clone()).run();
+        cluster.run_for(Duration::from_secs(1));
+        (4..=5).for_each(|server| start_with(&mut cluster, server, own_five(server)));
+        restart_with(&mut cluster, &agreeing[..1], &own_five(agreeing[0]));
+        start_with(&mut cluster, agreeing[1], own_five(agreeing[1]));
+        cluster.run_until("the voters change", |c| voters(c, other) == five.voters());
+        let down = [if other == 3 { sid(1) } else { cluster.leader().unwrap() }, sid(5)];
+        assert_ne!(down[0], sid(other));
+        down.into_iter().for_each(|server| cluster.stop(server));
+        cluster.run_until("the change is complete", |c| c.peer(sid(other)).core.members.next.is_none());
+        down.into_iter().for_each(|server| cluster.start(server));
+        restart_with(&mut cluster, &[other], &own_five(other));
+        restart_with(&mut cluster, &[3, 2, 1], &three);
+        assert_eq!(voters(&cluster, 1), three.voters(), "{agreeing:?}");
+    }
+}
+
+#[test]
 fn edit_before_the_members_are_first_stored_counts() {
     let (three, two) = (in_network("zk", &[1, 2, 3]), in_network("zk", &[1, 2]));
     let mut cluster = Cluster::of(three);
