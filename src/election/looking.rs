@@ -96,7 +96,11 @@ impl Looking {
 
     /// Returns when this server stops sitting out, unless a notification changes that.
     pub(super) fn returns_at(&self) -> Option<Time> {
-        Time::earliest([self.pause.map(|pause| pause.until), self.needed_at])
+        let pause = self.pause?;
+        // A better vote would overturn an election that the others have just begun, so they get the time for it.
+        let electing = self.reports.values().filter(|report| report.notification.reaches_quorum);
+        let decided_at = electing.map(|report| report.since.min(pause.until) + pause.wait).max();
+        Time::earliest([decided_at.max(Some(pause.until)), self.needed_at])
     }
 
     /// Lets a server that sits out take part again, if its pause is over or the others need it. Returns whether it does so now.

@@ -8,7 +8,7 @@ use crate::types::{Time, Zxid};
 /// had crashed. It returns when the pause ends, or when the others cannot elect a leader without it.
 #[derive(Clone, Copy, Hash, Debug)]
 pub(crate) struct Pause {
-    /// When the server takes part again at the latest.
+    /// When the server takes part again. That is up to one `wait` later if the others have just begun an election.
     pub(crate) until: Time,
     /// How long it waits for a sign that the others are a quorum.
     pub(crate) wait: Duration,

@@ -618,6 +618,25 @@ fn server_sits_out_only_while_the_others_are_a_quorum_with_all_committed_entries
 }
 
 #[test]
+fn pause_does_not_end_in_the_middle_of_an_election_that_the_others_have_just_begun() {
+    let mut election = sitting_out();
+    let stands_at = |election: &mut Election, now| {
+        election.handle_timeout(now);
+        sent_to(&drain(election), 2).iter().any(|sent| sent.candidate.is_some())
+    };
+    let in_round = |round| Notification { round, reaches_quorum: true, ..candidate(vote(1, 5, 2)) };
+    election.handle_notification(NOW, sid(2), in_round(1));
+    let (end, began) = (NOW + 3 * MIN, NOW + 5 * MIN / 2);
+    election.handle_notification(began, sid(2), in_round(2));
+    assert!(!stands_at(&mut election, end));
+    election.handle_notification(end + MIN / 4, sid(2), in_round(3));
+    assert!(
+        stands_at(&mut election, end + MIN),
+        "however often they begin again, the pause grows by one wait at most"
+    );
+}
+
+#[test]
 fn server_that_sits_out_joins_no_bid_that_its_history_would_end() {
     for (leader, joins) in [(vote(1, 5, 2), false), (vote(1, 6, 2), true), (vote(2, 0, 2), true)] {
         let mut election = sitting_out();
