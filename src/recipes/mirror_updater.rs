@@ -53,16 +53,25 @@ impl Updater {
     async fn advance(&mut self) -> Result<(), ClientError> {
         if self.events.has_gap {
             self.set_synced(false);
-            let (events, nodes) = self.scope.watch_and_read().await?;
+            let reading = self.scope.watch_and_read();
+            let (events, mut nodes) =
+                self.events.remove_deleted_during(&self.scope, &self.copy, &[], reading).await?;
             self.events = events;
+            // The read may be older than a deletion that was applied meanwhile.
+            nodes.retain(|path, _| {
+                self.events.latest.get(path).is_none_or(|event| event.kind != WatchEventKind::Deleted)
+            });
             let known = self.copy.lock().nodes.keys().cloned().collect();
             self.update(known, nodes);
         } else if !self.is_synced() {
             // Two round trips are needed after a reconnect. By the time `exists` is answered, the client has learned
             // whether the watch could be resumed. If it could not, the client registers the watch again before sending
             // `sync`. So any gap in the events is reported before `sync` returns.
-            self.events.receive_during(self.scope.client.exists(&self.scope.root).into_future()).await?;
-            self.events.receive_during(self.scope.client.sync()).await?;
+            let Self { scope, copy, events, .. } = self;
+            events
+                .remove_deleted_during(scope, copy, &[], scope.client.exists(&scope.root).into_future())
+                .await?;
+            events.remove_deleted_during(scope, copy, &[], scope.client.sync()).await?;
             self.handle_events().await?;
             if !self.events.has_gap {
                 self.set_synced(true);
@@ -90,9 +99,15 @@ impl Updater {
                 _ => unread.push(path),
             }
         }
-        outdated.extend_from_slice(&unread);
         let walk = self.scope.client.read_nodes(&self.scope.root, unread.clone());
-        let nodes = self.events.receive_during(walk).await?;
+        let known: Vec<_> =
+            unread.iter().filter(|path| self.copy.lock().nodes.contains_key(*path)).cloned().collect();
+        let mut nodes = self.events.remove_deleted_during(&self.scope, &self.copy, &outdated, walk).await?;
+        // The read may be older than a deletion that was applied meanwhile.
+        for path in known.iter().filter(|path| !self.copy.lock().nodes.contains_key(*path)) {
+            nodes.remove(path);
+        }
+        outdated.extend_from_slice(&unread);
         // If a node has vanished during the read, the next pass may still have to add the node that replaced it.
         let is_complete = unread.iter().all(|path| nodes.contains_key(path));
         self.update(outdated, nodes);
@@ -179,7 +194,8 @@ impl Scope {
     async fn watch_and_read(&self) -> Result<(LatestEvents, BTreeMap<ZnodePath, NodeData>), ClientError> {
         let watch = self.client.watch(&self.root).for_cache();
         let watch = if self.levels == 0 { watch } else { watch.recursive() }.await?;
-        let mut events = LatestEvents { watch, latest: BTreeMap::new(), has_gap: false };
+        let mut events =
+            LatestEvents { watch, states: self.client.states(), latest: BTreeMap::new(), has_gap: false };
         let nodes = events.receive_during(self.client.read_tree(&self.root, self.levels)).await?;
         Ok((events, nodes))
     }
@@ -189,6 +205,8 @@ impl Scope {
 /// up during a slow read.
 struct LatestEvents {
     watch: WatchStream,
+    /// Only wakes a read when the connection is lost.
+    states: SessionStates,
     latest: BTreeMap<ZnodePath, WatchEvent>,
     /// Whether events were lost, so that everything must be read again.
     has_gap: bool,
@@ -211,6 +229,43 @@ impl LatestEvents {
             }
         }
         self.has_gap || !self.latest.is_empty()
+    }
+
+    /// Like [`receive_during`](Self::receive_during). Without a connection `work` may take long, so the nodes that are `deleted`, or
+    /// that later events report as deleted, then leave the copy at once. Otherwise they leave it together with their replacements.
+    async fn remove_deleted_during<T>(
+        &mut self,
+        scope: &Scope,
+        copy: &Mutex<MirrorCopy>,
+        deleted: &[ZnodePath],
+        work: impl Future<Output = T>,
+    ) -> T {
+        let mut work = pin!(work);
+        poll_fn(|context| {
+            let done = work.as_mut().poll(context);
+            self.receive(context);
+            while let Poll::Ready(Some(_)) = self.states.poll_next_unpin(context) {}
+            if done.is_pending() && scope.client.state() != SessionState::Connected {
+                let later = self
+                    .latest
+                    .values()
+                    .filter(|event| event.kind == WatchEventKind::Deleted)
+                    .map(|event| &event.path);
+                let mut copy = copy.lock();
+                let gone: FoundNodes = deleted
+                    .iter()
+                    .chain(later)
+                    .filter(|path| copy.nodes.contains_key(*path))
+                    .map(|path| (path.clone(), None))
+                    .collect();
+                if !gone.is_empty() {
+                    copy.update(gone);
+                    MirrorCopy::publish(copy);
+                }
+            }
+            done
+        })
+        .await
     }
 
     /// Awaits `work`, and meanwhile receives all events that arrive.

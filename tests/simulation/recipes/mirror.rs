@@ -6,7 +6,7 @@ use futures::FutureExt as _;
 
 use quorate::client::{Client, ClientError, ClientOptions, NodeData};
 use quorate::peer::Limits;
-use quorate::recipes::{Mirror, MirrorChange, MirrorChanges, RecipeError};
+use quorate::recipes::{Group, Mirror, MirrorChange, MirrorChanges, RecipeError};
 use quorate::{CreateMode, SeededRng, ZnodePath, Zxid};
 use quorate_sim::{Process, World, WorldConfig};
 
@@ -352,5 +352,30 @@ fn stream_reports_a_node_that_came_and_went_between_two_polls_up_to_a_limit() {
             reported[..],
             [Ok(MirrorChange::Created(..)), Ok(MirrorChange::Deleted(..)), .., Ok(MirrorChange::Synced)]
         ));
+    });
+}
+
+#[test]
+fn view_without_a_connection_lacks_the_members_whose_departure_had_arrived() {
+    check(FEW_SEEDS, async |world: World| {
+        let (process, group) = (world.process(), Group::new(&world.client(), "/group").unwrap());
+        let (client, leaving) = (process.client(), group.join(&"leaving").await.unwrap());
+        let _staying = group.join(&"staying").await.unwrap();
+        let mut members = Group::new(&client, "/group").unwrap().members();
+        assert_eq!(members.current().await.unwrap().len(), 2);
+
+        // The view cannot read the newcomer any more, and that must not hold up the deletion.
+        let _newcomer = group.join(&"newcomer").await.unwrap();
+        leaving.release().await.unwrap();
+        client.sync().await.unwrap();
+        while_away(&process, &client, async {
+            let listed =
+                members.current().await.unwrap().iter().map(|member| member.json::<String>().unwrap());
+            assert_eq!(listed.collect::<Vec<_>>(), ["staying"]);
+        })
+        .await;
+        while members.current().await.unwrap().len() < 2 {
+            world.sleep(Duration::from_millis(100)).await;
+        }
     });
 }
