@@ -149,3 +149,16 @@ fn member_does_not_get_the_address_of_a_guest() {
     );
     change(&mut cluster, admin, MemberChange::add(lines("4=d:1:2"))).unwrap();
 }
+
+#[test]
+fn client_that_removes_its_own_server_is_answered_although_that_server_has_a_slow_disk() {
+    let mut cluster = Cluster::running(3);
+    let admin = cluster.connect_admin(sid(1));
+    cluster.hang_disk(sid(1));
+    let tag = cluster.send(admin, Request::ChangeMembers(MemberChange::remove([sid(1)])));
+    cluster.run_for(Duration::from_millis(600));
+    assert_eq!(members(&cluster, 2), [2, 3].map(sid));
+    cluster.release_disk(sid(1));
+    cluster.run_for(Duration::from_secs(1));
+    assert!(cluster.clients[&admin].replies.get(&tag).is_some_and(|(_, answer)| answer.is_ok()));
+}
