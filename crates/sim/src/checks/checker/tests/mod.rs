@@ -266,6 +266,30 @@ fn new_leader_commits_with_the_new_voters_alone_only_if_it_knows_that_the_change
 }
 
 #[test]
+fn new_leader_may_answer_a_kept_client_before_its_status_shows_the_commit() {
+    let script = committed();
+    let joint = Membership {
+        voters: VoterList::equal([B]),
+        previous: Some(VoterList::equal([A, B, C])),
+        ..Membership::default()
+    };
+    script.persists(A, &[LogOp::Membership(joint.clone())]);
+    script.writes(A, &[LogOp::Append(vec![entry(1, 2)])]);
+    script.event(A, &ServerEvent::Down);
+    script.persists(
+        B,
+        &[LogOp::Membership(Membership { previous: None, ..joint }), LogOp::Append(vec![entry(1, 2)])],
+    );
+    script.persists(B, &epochs(2));
+    script.event(
+        B,
+        &ServerEvent::Status(&Status { serving: false, ..status(B, Role::Leading, 2, zxid(1, 1), 7) }),
+    );
+    script.event(B, &ServerEvent::Shown(zxid(1, 2)));
+    script.expect_sound();
+}
+
+#[test]
 fn a_leader_without_a_committed_entry_is_found() {
     let script = committed();
     script.persists(C, &epochs(2));
