@@ -98,7 +98,12 @@ impl Operator<'_> {
         let dead = self.draw(true)?;
         self.site.kill(dead);
         let new = self.start_new((1, 0), &[dead]);
-        self.change(new, &[dead]).await
+        self.change(new, &[dead]).await?;
+        // A leader must miss a replica for five seconds before it replaces it, and the faults may leave no leader that much time.
+        if self.settings.way.has_seeds() && self.check().await.is_err() {
+            self.end_faults().await;
+        }
+        Ok(())
     }
 
     pub(super) async fn move_server(&mut self) -> Outcome {

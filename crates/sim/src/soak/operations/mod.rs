@@ -22,6 +22,7 @@ mod site;
 mod tests;
 mod way;
 
+use std::convert::Infallible;
 use std::pin::pin;
 use std::time::Duration;
 
@@ -84,6 +85,15 @@ impl Story {
     }
 
     fn run(&self, seed: u64, keep: KeptEvents) -> SwarmReport {
+        self.run_under(seed, keep, faults::inject)
+    }
+
+    fn run_under(
+        &self,
+        seed: u64,
+        keep: KeptEvents,
+        faults: impl AsyncFnOnce(&Site) -> Infallible,
+    ) -> SwarmReport {
         let time_limit = Duration::from_secs(3_600);
         let world = World::with(seed, WorldConfig { keep, time_limit, ..WorldConfig::without_servers() });
         world.inner().hosts.set_conditions(Conditions { tick: TICK, ..Conditions::default() });
@@ -97,7 +107,7 @@ impl Story {
             }
         };
         let report = SwarmReport::of_story(&world, self.servers, async {
-            select(pin!(story), pin!(faults::inject(&site))).await;
+            select(pin!(story), pin!(faults(&site))).await;
         });
         world.end();
         site.end();

@@ -1,12 +1,16 @@
 //! The matrix: each way to start, with each operation that it offers.
 
+use std::time::Duration;
+
 use strum::VariantArray as _;
 
 use super::Story;
 use super::operation::Operation;
+use super::site::Site;
 use super::way::{Listing, Parts, Way};
 use crate::search::{DrawnSettings, chosen_seeds};
-use crate::{KeptEvents, Swarm};
+use crate::soak::deployment::Deployment as _;
+use crate::{Host, KeptEvents, Swarm};
 
 /// Returns the numbers of voters and observers with which an operation is the first change of the members.
 fn servers_for(operation: Operation) -> (u64, u64) {
@@ -98,4 +102,26 @@ fn random_operations_under_faults_pass() {
         assert_eq!(report.failure, None, "seed {seed}");
         assert!(report.counters.committed > 0, "seed {seed} has committed nothing");
     }
+}
+
+#[test]
+fn dead_replica_need_not_be_replaced_while_no_leader_lasts_for_five_seconds() {
+    let story = Story {
+        way: Way { list: Listing::Seeds, parts: Parts::Usual },
+        servers: (3, 0),
+        has_machine: false,
+        operations: vec![Operation::ReplaceDeadServer],
+        has_faults: true,
+        drawn: DrawnSettings::default(),
+    };
+    let restart_all = async |site: &Site| loop {
+        site.world.sleep(Duration::from_secs(3)).await;
+        if site.lock().allows_faults {
+            for number in site.running() {
+                site.on_host(number, Host::crash);
+                site.revive(number);
+            }
+        }
+    };
+    assert_eq!(story.run_under(1, KeptEvents::Nothing, restart_all).failure, None);
 }
