@@ -34,7 +34,9 @@ stage_worlds() {
 # some hundred random worlds
 stage_soak() {
     need_tool soak
+    need_python
     soak target/debug/soak 5
+    system_tests fresh_worlds
 }
 
 # four times as many worlds, which must reach every point of coverage; the crash sweep
@@ -42,6 +44,7 @@ stage_long_soak() {
     step cargo build --release -p quorate-tools --locked --bin soak --bin crash_sweep
     step target/release/crash_sweep
     soak target/release/soak 20 --all-points
+    step target/release/soak --fresh --minutes 20 --at-least 100
 }
 
 # the simulator finds each mutant within a fixed number of worlds

@@ -57,7 +57,7 @@ pub fn of_story(mode: &str, seed: u64, flags: &str) -> String {
     command(&format!("--mode {mode} --seed {seed} {flags}"))
 }
 
-fn command(arguments: &str) -> String {
+pub fn command(arguments: &str) -> String {
     format!("cargo run --release -p quorate-tools --bin soak -- {arguments}")
 }
 

@@ -3,6 +3,7 @@
 
 mod evidence;
 mod files;
+mod fresh;
 mod links;
 mod networks;
 mod options;
@@ -28,6 +29,12 @@ const MAX_SHRUNK: usize = 3;
 
 fn main() -> ExitCode {
     let options = Options::from_command_line();
+    if options.fresh {
+        return fresh::run(&options).unwrap_or_else(|error| {
+            eprintln!("the run was cut short: {error}");
+            ExitCode::FAILURE
+        });
+    }
     let planned = match options.plan.as_deref().map(read_case).transpose() {
         Ok(planned) => planned,
         Err(error) => {
@@ -42,11 +49,11 @@ fn main() -> ExitCode {
     let started = Instant::now();
     let limit = options.limit;
     let next = AtomicU64::new(0);
-    let running = AtomicU64::new(options.jobs);
+    let running = AtomicU64::new(options.jobs());
     let totals = Mutex::new(Totals::default());
     let live = std::io::stderr().is_terminal() && !options.print;
     std::thread::scope(|scope| {
-        for _ in 0..options.jobs {
+        for _ in 0..options.jobs() {
             scope.spawn(|| {
                 let _ended = Ended(&running);
                 while limit.is_none_or(|limit| started.elapsed() < limit) {
@@ -55,7 +62,7 @@ fn main() -> ExitCode {
                         break;
                     }
                     let case = planned.clone().unwrap_or_else(|| {
-                        replays::add(networks::add(swarm.case(options.first + index))).with_drawn_settings()
+                        replays::add(networks::add(swarm.case(options.first() + index))).with_drawn_settings()
                     });
                     if options.stress.is_some() && case.stress != options.stress {
                         continue;

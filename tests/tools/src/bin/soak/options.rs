@@ -1,6 +1,8 @@
 //! The command line of the soak test.
 
+use std::hash::{BuildHasher as _, RandomState};
 use std::path::PathBuf;
+use std::thread::available_parallelism;
 use std::time::Duration;
 
 use clap::error::ErrorKind;
@@ -50,21 +52,30 @@ pub struct Options {
     /// Which worlds run, and what each is checked for
     #[arg(long = "mode", value_name = "MODE", value_enum, default_value_t = Worlds::Safety)]
     worlds: Worlds,
+    /// Run all modes, for equal times, on seeds that no run has used; end with one table of the failures, also if interrupted
+    #[arg(long, conflicts_with_all = ["worlds", "stress", "remote", "fault_duration", "twice", "all_points", "trace", "print", "plan", "verbose"])]
+    pub fresh: bool,
+    /// With --fresh: first run this many worlds of each mode, and fail without them
+    #[arg(long, value_name = "N", default_value_t = 1, requires = "fresh")]
+    pub at_least: u64,
+    /// With --fresh: after how much real time a world counts as hung
+    #[arg(long, value_name = "SECONDS", value_parser = seconds, default_value = "300", requires = "fresh")]
+    pub patience: Duration,
     /// Use stress mode, and run only the seeds that select this kind of stress, such as `HungDisk`
     #[arg(long, value_name = "KIND", value_parser = stress)]
     pub stress: Option<Stress>,
-    /// The first seed
-    #[arg(long = "seed", value_name = "SEED", default_value_t = 1)]
-    pub first: u64,
+    /// The first seed (default: 1; a random one with --fresh)
+    #[arg(long = "seed", value_name = "SEED")]
+    first: Option<u64>,
     /// How many seeds to run (default: 100; no limit with --minutes; otherwise 1 with --trace, --print or --plan)
     #[arg(long, value_name = "N")]
     pub seeds: Option<u64>,
     /// Stop after this many minutes of real time
     #[arg(long = "minutes", value_name = "MINUTES", value_parser = minutes)]
     pub limit: Option<Duration>,
-    /// How many worlds run at the same time
-    #[arg(long, value_name = "N", default_value_t = 1)]
-    pub jobs: u64,
+    /// How many worlds run at the same time (default: 1; one for each core with --fresh)
+    #[arg(long, value_name = "N")]
+    jobs: Option<u64>,
     /// How long faults are injected in each world, in virtual time (default: 8; 5 in liveness mode)
     #[arg(long = "span", value_name = "SECONDS", value_parser = seconds)]
     pub fault_duration: Option<Duration>,
@@ -110,8 +121,20 @@ impl Options {
             options.seeds =
                 Some(if options.trace || options.print || options.plan.is_some() { 1 } else { 100 });
         }
-        options.jobs = options.jobs.max(1);
+        if options.fresh {
+            // 48 bits leave room to count upwards, and two runs are still unlikely to overlap.
+            options.first.get_or_insert_with(|| RandomState::new().hash_one(0) >> 16);
+            options.jobs.get_or_insert_with(|| available_parallelism().map_or(1, |cores| cores.get() as u64));
+        }
         options
+    }
+
+    pub fn first(&self) -> u64 {
+        self.first.unwrap_or(1)
+    }
+
+    pub fn jobs(&self) -> u64 {
+        self.jobs.unwrap_or(1).max(1)
     }
 
     /// Returns what each world is checked for. This does not apply to a [`Story`].
@@ -142,6 +165,11 @@ impl Options {
             Worlds::Files => Some(("files", super::files::run)),
         }
     }
+}
+
+/// Returns the values of `--mode`.
+pub fn mode_names() -> impl Iterator<Item = String> {
+    Worlds::value_variants().iter().filter_map(|mode| Some(mode.to_possible_value()?.get_name().to_owned()))
 }
 
 fn stress(kind: &str) -> Result<Stress, &'static str> {

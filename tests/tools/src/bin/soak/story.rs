@@ -1,5 +1,6 @@
 //! Runs a world that has no case.
 
+use std::any::Any;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use quorate::Time;
@@ -12,7 +13,11 @@ pub fn run(
     check: impl Future<Output = Result<(), Failure>>,
 ) -> SwarmReport {
     let outcome = catch_unwind(AssertUnwindSafe(|| world.run(check)?));
-    let panicked = |_| Some(Failure::Panicked { at: world.now(), what: "see above".to_owned() });
+    let panicked = |panic: Box<dyn Any + Send>| {
+        let message =
+            panic.downcast_ref::<String>().map(String::as_str).or(panic.downcast_ref::<&str>().copied());
+        Some(Failure::Panicked { at: world.now(), what: message.unwrap_or("see above").to_owned() })
+    };
     let report = SwarmReport {
         seed: world.seed(),
         hash: world.trace_hash(),

@@ -113,7 +113,7 @@ impl Totals {
     /// Returns the full table, for the end of the run.
     pub fn table(&self, options: &Options, elapsed: Duration) -> String {
         let wall = elapsed.as_secs_f64().max(0.001);
-        let core = wall * options.jobs as f64;
+        let core = wall * options.jobs() as f64;
         let per = |count: u64| format!("{count:>14}  {:>12.0} per second and core", count as f64 / core);
         let (simulated, idle) = (self.virtual_time.as_secs_f64(), self.idle.as_secs_f64());
         let mode = options.story().map_or_else(
@@ -124,7 +124,9 @@ impl Totals {
             String::new(),
             format!(
                 "{mode} mode, {} seeds from {}, {} jobs, {wall:.1} s",
-                self.seeds, options.first, options.jobs
+                self.seeds,
+                options.first(),
+                options.jobs()
             ),
             format!(
                 "  seeds             {:>14}  {:>12.1} per second and core",
