@@ -22,9 +22,17 @@ impl Peer {
         if self.outage.as_ref()?.is_lasting(now) { self.reason(now)?.problem() } else { None }
     }
 
-    /// Logs what an operator should know. Runs at the end of each step.
+    /// Returns whether to [report](Self::report) at the end of this step. While the server serves, its next tick is early enough.
+    #[inline]
+    pub(in crate::peer) fn has_news_to_report(&self) -> bool {
+        let is_same_tick = self.serving.next_tick.is_some() && self.serving.next_tick == self.reported_tick;
+        self.outage.is_some() || !is_same_tick
+    }
+
+    /// Logs what an operator should know.
     pub(in crate::peer) fn report(&mut self) {
         let (now, server) = (self.core.now.time, self.core.config.server);
+        self.reported_tick = self.serving.next_tick;
         if let Some(members) = self.core.poll_differing_members(now) {
             logging::members_differ(server, &members);
         }
