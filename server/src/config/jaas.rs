@@ -187,6 +187,12 @@ impl Parser<'_> {
 mod tests {
     use super::*;
 
+    #[test]
+    fn undecodable_password_is_refused_with_its_line() {
+        let text = "// \u{fffd}\nServer { a.B required\n user_ann=\"gr\u{fffd}n\"; };";
+        assert!(matches!(section(text, "Server"), Err((3, expected)) if expected.contains("UTF-8")));
+    }
+
     fn section(text: &str, name: &str) -> Result<Option<Options>, (usize, &'static str)> {
         super::section(text, name, &|name| (name == "known").then(|| "x".to_owned()))
     }

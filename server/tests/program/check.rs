@@ -40,6 +40,24 @@ async fn all_problems_are_listed_at_once_and_nothing_is_changed() {
 }
 
 #[tokio::test]
+async fn bytes_that_are_not_text_are_refused_with_their_line_unless_they_are_in_a_comment() {
+    let dir = TempDir::new();
+    let server = TestServer::standalone(&dir, "");
+    let valid = fs::read_to_string(&server.file).unwrap() + "# Größe\n";
+    let utf_16: Vec<_> = format!("\u{feff}{valid}").encode_utf16().flat_map(u16::to_le_bytes).collect();
+    let latin_1 = |text: &str| text.chars().map(|character| character as u8).collect::<Vec<_>>();
+    for saved in [utf_16, latin_1(&valid)] {
+        fs::write(&server.file, saved).unwrap();
+        assert_eq!(server.command("check").await.0, Some(0));
+    }
+
+    fs::write(&server.file, latin_1(&format!("{valid}dataLogDir=/größe\n"))).unwrap();
+    let (code, text) = server.command("check").await;
+    let place = format!(":{}: dataLogDir=", valid.lines().count() + 1);
+    assert!(code == Some(2) && text.contains(&place) && text.contains("save the file as UTF-8"), "{text}");
+}
+
+#[tokio::test]
 async fn configuration_beyond_a_limit_is_refused_with_that_limit() {
     let dir = TempDir::new();
     let server = TestServer::standalone(&dir, &"server.1=a:1:2\n".repeat(5_000));
