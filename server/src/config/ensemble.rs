@@ -26,6 +26,14 @@ pub(super) fn parse_ensemble(
         }
         let mut dynamic = Settings::new(settings.file(), dynamic);
         families = ["server", "group", "weight"].map(|family| dynamic.family(family));
+        // Without this, a file that was cut short would make a member of an ensemble run alone.
+        if let ([lines, ..], Some(entry)) = (&families, settings.entry("dynamicConfigFile"))
+            && lines.is_empty()
+        {
+            let fix =
+                "restore the `server.` lines in that file, or remove dynamicConfigFile to run standalone";
+            settings.problem(Problem::at(&entry, "that file lists no server", fix));
+        }
         // Accept and ignore the `version` line that ZooKeeper writes. In quorate, the version is in the replicated
         // state.
         dynamic.entry("version");

@@ -58,6 +58,16 @@ async fn bytes_that_are_not_text_are_refused_with_their_line_unless_they_are_in_
 }
 
 #[tokio::test]
+async fn empty_dynamic_file_does_not_make_a_server_run_alone() {
+    let dir = TempDir::new();
+    let dynamic = dir.0.join("zoo.cfg.dynamic");
+    fs::write(&dynamic, "").unwrap();
+    let server = TestServer::standalone(&dir, &format!("dynamicConfigFile={}\n", dynamic.display()));
+    let (code, text) = server.command("check").await;
+    assert!(code == Some(2) && text.contains("that file lists no server"), "{text}");
+}
+
+#[tokio::test]
 async fn configuration_beyond_a_limit_is_refused_with_that_limit() {
     let dir = TempDir::new();
     let server = TestServer::standalone(&dir, &"server.1=a:1:2\n".repeat(5_000));
