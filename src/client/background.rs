@@ -1,4 +1,4 @@
-//! Work that the client's driver does for a higher layer, so that this needs no executor.
+//! Work that the client's driver does for a higher layer, which then needs no executor of its own.
 
 use std::task::{Context, Poll};
 

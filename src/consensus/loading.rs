@@ -1,8 +1,8 @@
 //! How a `Consensus` and a `Peer` read their storage at the start: first the newest snapshot, and then the committed entries that the
 //! storage did not keep in memory.
 //!
-//! Meanwhile a server sends only the claim that it has data. Without that claim, a majority of empty servers could take it for absent,
-//! and found a second ensemble.
+//! Meanwhile a server sends only the claim that it has data. Without that claim, a majority of empty servers could assume that it is
+//! down, and bootstrap a second ensemble.
 
 use crate::types::{EnsembleId, LogEntry, Recovered, ServerId, SnapshotChunk, Zxid};
 

@@ -74,7 +74,7 @@ pub(super) struct Start {
     decoded: BTreeMap<u64, DecodedPart>,
     parts_read: u64,
     parts_applied: u64,
-    /// The last vote of each listed server. The rule for founding needs their claims.
+    /// The last vote of each listed server. The rule for bootstrapping needs their claims.
     votes: BTreeMap<ServerId, Message>,
     /// The peer's other outputs wait until it has loaded.
     pub(super) outputs: VecDeque<Output>,

@@ -35,7 +35,7 @@ pub use snapshot::{RestoreError, StateRestore};
 pub(super) struct StateKeeper {
     /// The changes of the transaction that was applied last. A scratch buffer, kept to reuse its allocation.
     pub(super) changes: Vec<Change>,
-    /// The last zxid that [`replay`](super::Peer::replay) has to apply before the peer has any outputs.
+    /// The last zxid that has to be replayed before the peer has loaded.
     replay_to: Option<Zxid>,
     pub(super) apply_queue: ApplyQueue,
     snapshots: SnapshotTasks,

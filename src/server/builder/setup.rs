@@ -88,7 +88,7 @@ impl Members {
             return match (setting_for_list(builder), setting_for_seeds(builder)) {
                 (Some(for_list), _) => Err(conflict(for_list, "config")),
                 (None, Some(for_seeds)) if lists_members => Err(StartError::Settings(format!(
-                    "`{for_seeds}` does not go with a `config` that is standalone or lists other servers; remove one"
+                    "`{for_seeds}` cannot be combined with a `config` that is standalone or lists other servers; remove one"
                 ))),
                 (None, Some(_)) => Ok(Self::Seeds),
                 (None, None) => Ok(Self::Config),
@@ -241,7 +241,7 @@ fn node_settings(builder: &mut ServerBuilder, members: &Members) -> Result<NodeC
         return Err(conflict("waits_for_sync(false)", "set_waits_for_sync(true)"));
     }
     founding.founders = match members {
-        // The autopilot decides, and formats the storage of each founder.
+        // The autopilot decides, and formats the storage of each bootstrapping replica.
         Members::Seeds => Founders::Declared,
         Members::List(_) => chosen.unwrap_or(Founders::AllVoters),
         Members::Config => chosen.unwrap_or(founding.founders),
@@ -302,5 +302,5 @@ fn first_set(settings: &[(&'static str, bool)]) -> Option<&'static str> {
 }
 
 fn conflict(one: &str, other: &str) -> StartError {
-    StartError::Settings(format!("`{one}` does not go with `{other}`; remove one"))
+    StartError::Settings(format!("`{one}` cannot be combined with `{other}`; remove one"))
 }

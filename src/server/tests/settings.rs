@@ -159,7 +159,7 @@ async fn each_setting_of_the_builder_arrives_with_each_way_to_start() {
 
 #[test]
 fn each_method_of_the_builder_is_in_a_table() {
-    // These act after the start, or only with a second server or process. Their own tests cover seeds and lists.
+    // `clock` is checked above. The others leave nothing to look at in a running server, and are not tried with each way.
     let elsewhere = ["clock", "end_previous_session", "waits_for_recovery", "open_clients", "client_tls"];
     let known = [&SETTINGS.map(|it| it.0)[..], &pairs::SETTINGS.map(|it| it.0), &elsewhere].concat();
     for rest in include_str!("../builder.rs").split("\n    pub fn ").skip(1) {
@@ -212,10 +212,13 @@ async fn no_method_lifts_a_safeguard_of_the_config() {
     guarded.peer.set_founds_when_all_are_new(false);
     guarded.peer.set_waits_for_sync(true);
     let lifting: [(Set, &str); 2] = [
-        (|it| it.may_found(true), "`may_found(true)` does not go with `set_founds_when_all_are_new(false)`"),
+        (
+            |it| it.may_found(true),
+            "`may_found(true)` cannot be combined with `set_founds_when_all_are_new(false)`",
+        ),
         (
             |it| it.waits_for_sync(false),
-            "`waits_for_sync(false)` does not go with `set_waits_for_sync(true)`",
+            "`waits_for_sync(false)` cannot be combined with `set_waits_for_sync(true)`",
         ),
     ];
     for (_, builder) in WAYS.into_iter().filter(|(way, _)| way.contains("config")) {
@@ -233,7 +236,9 @@ async fn seeds_are_refused_beside_a_config_that_lists_other_servers() {
     listing.peer.ensemble = Ensemble::majority([OWN, ServerId::new(2)]);
     let error = alone(&dir.0, &free_address()).config(listing).start().await.unwrap_err().to_string();
     assert!(
-        error.contains("`address` does not go with a `config` that is standalone or lists other servers"),
+        error.contains(
+            "`address` cannot be combined with a `config` that is standalone or lists other servers"
+        ),
         "{error}"
     );
 }
