@@ -9,8 +9,6 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use indicatif::{ProgressBar, ProgressState, ProgressStyle};
-use jiff::Timestamp;
-use quorate::backup::BackupFacts;
 
 /// Like `print!`, but flushes, and ignores errors.
 macro_rules! out {
@@ -101,19 +99,4 @@ pub(crate) fn outcome(text: Result<String, Box<dyn std::error::Error>>) -> ExitC
             ExitCode::FAILURE
         }
     }
-}
-
-/// Formats the facts about a backup, for messages.
-pub(crate) fn describe_backup(facts: &BackupFacts) -> String {
-    let started = Timestamp::from_millisecond(facts.started.as_millis()).unwrap_or_default();
-    // Every tree has some nodes, but a rescue does not count them.
-    let content = match facts.znodes {
-        0 => "rescued data".to_owned(),
-        nodes => format!("{nodes} nodes and {} sessions", facts.sessions),
-    };
-    format!(
-        "{content} as of {}, up to zxid {:#x}",
-        started.strftime("%Y-%m-%d %H:%M:%S UTC"),
-        facts.zxid.as_u64()
-    )
 }

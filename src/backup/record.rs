@@ -8,13 +8,14 @@
 //! | any number | entries of the log after the snapshot |
 //! | one | the end |
 
+use std::fmt;
 use std::io::{self, BufReader, Read};
 use std::path::Path;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use super::{BackupError, disk};
+use super::{BackupError, disk, timestamp};
 
 use crate::codec::{self, CodecError, HEADER_LEN};
 use crate::node::StatePart;
@@ -47,6 +48,18 @@ pub struct BackupFacts {
     pub feature_level: u16,
     /// The version of quorate that made the backup.
     pub version: String,
+}
+
+/// Describes the content and the time of the backup, for messages.
+impl fmt::Display for BackupFacts {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        // Every tree has some nodes, but a rescue does not count them.
+        match self.znodes {
+            0 => f.write_str("rescued data")?,
+            nodes => write!(f, "{nodes} nodes and {} sessions", self.sessions)?,
+        }
+        write!(f, " as of {}, up to zxid {:#x}", timestamp::readable(self.started), self.zxid.as_u64())
+    }
 }
 
 /// A part of a backup.

@@ -77,7 +77,8 @@ impl Backup {
         self.thread.run(self.write_to(file.into())).await
     }
 
-    async fn write_to(mut self, file: PathBuf) -> Result<BackupFacts, BackupError> {
+    /// Like [`save`](Self::save), but waits for the disk on this thread.
+    pub(super) async fn write_to(mut self, file: PathBuf) -> Result<BackupFacts, BackupError> {
         let mut file = BackupFile::create(file)?;
         while let Some(bytes) = self.next().await {
             file.write(&bytes?)?;

@@ -5,10 +5,9 @@
 
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
-use std::time::{Duration, SystemTime};
 
 use super::record::{self, RecordReader};
-use super::{BackupError, BackupFacts, disk};
+use super::{BackupError, BackupFacts, disk, timestamp};
 
 use crate::node::StatePart;
 use crate::peer::lineage_of_snapshot;
@@ -67,23 +66,16 @@ impl Contents {
 }
 
 /// Gives the backup `old` a name that ends in `.before-TIME`, unless the backup `new` has all its history. Returns that name.
-///
-/// # Errors
-///
-/// Returns an error if `new` is not intact, or `old` cannot be renamed.
-pub fn keep_unless_superseded(old: &Path, new: &Path) -> Result<Option<PathBuf>, BackupError> {
+/// Fails if `new` is not intact, or `old` cannot be renamed.
+#[cfg(feature = "tokio-no-provider")]
+pub(super) fn keep_unless_superseded(old: &Path, new: &Path) -> Result<Option<PathBuf>, BackupError> {
     Contents::read(record::open(new)?)?.set_aside(old)
 }
 
 fn rename_with_time(file: &Path) -> io::Result<PathBuf> {
     let (dir, name) = disk::split(file)?;
     let dir = disk::directory(dir)?;
-    let now =
-        SystemTime::UNIX_EPOCH + Duration::from_millis(disk::clock()?.now().wall.as_millis().unsigned_abs());
-    let usual = format!(
-        "{name}.before-{}",
-        humantime::format_rfc3339_seconds(now).to_string().replace(['-', ':'], "")
-    );
+    let usual = format!("{name}.before-{}", timestamp::compact(disk::clock()?.now().wall));
     let (taken, mut kept, mut count) = (dir.list()?, usual.clone(), 1);
     while taken.contains(&kept) {
         count += 1;

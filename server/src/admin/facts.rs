@@ -1,5 +1,4 @@
 use std::ops::Deref;
-use std::sync::atomic::Ordering;
 
 use quorate::node::NodeStopped;
 use quorate::peer::Detail;
@@ -18,9 +17,6 @@ pub(super) struct Facts {
     pub(super) standalone: bool,
     /// Whether the list that the server was started with differs from the members.
     pub(super) members_differ: bool,
-    /// In seconds since 1970, or 0.
-    pub(super) last_backup: i64,
-    pub(super) backup_failures: u32,
     /// The free bytes on the fuller one of the two disks.
     pub(super) free_disk: u64,
     /// The size in bytes of the larger one. An alert that allows less free space on a small disk must not overlook a large one.
@@ -56,21 +52,10 @@ impl Facts {
             None => ServerReport::stopped(),
         };
         let members_differ = common.status.members.differs_from(&admin.plan.node.peer.ensemble);
-        let last_backup = admin.backups.last.load(Ordering::Relaxed);
-        let backup_failures = admin.backups.failures.load(Ordering::Relaxed);
         let free_disk = admin.directories.iter().filter_map(|dir| disk::free(dir)).min().unwrap_or(0);
         let disk_size = admin.directories.iter().filter_map(|dir| disk::total(dir)).max().unwrap_or(0);
         let standalone = admin.settings.ensemble.standalone;
-        Ok(Self {
-            common,
-            report,
-            standalone,
-            members_differ,
-            last_backup,
-            backup_failures,
-            free_disk,
-            disk_size,
-        })
+        Ok(Self { common, report, standalone, members_differ, free_disk, disk_size })
     }
 
     /// Returns ZooKeeper's name for the server's current mode.

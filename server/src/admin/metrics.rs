@@ -49,16 +49,6 @@ pub(super) fn collect(facts: &Facts) -> Vec<Metric> {
             "Size in bytes of the disk of the data or of the log, whichever is larger",
             facts.disk_size as f64,
         ),
-        gauge(
-            "last_backup",
-            "When this server saved its last scheduled backup, in seconds since 1970; 0 without any",
-            facts.last_backup as f64,
-        ),
-        gauge(
-            "backup_failures",
-            "Scheduled backups that have failed since the last one that was saved",
-            f64::from(facts.backup_failures),
-        ),
         counter("lost_log_lines", "Lines of the log that could not be written", lost_lines()),
     ];
     all.extend(file_metrics());

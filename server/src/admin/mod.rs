@@ -59,7 +59,6 @@ use tokio::time::sleep;
 use self::key::Key;
 use self::listener::Listener;
 use self::other_servers::OtherServers;
-use crate::backup_schedule::ScheduleState;
 use crate::config::{ServerPlan, ServerSettings};
 use crate::observe::{Counters, History};
 use crate::setup::Setup;
@@ -78,7 +77,6 @@ pub struct Admin {
     /// `None` if the key file could not be written.
     key: Option<Key>,
     tls: Option<Arc<ClientTls>>,
-    pub(crate) backups: Arc<ScheduleState>,
 }
 
 impl Admin {
@@ -105,7 +103,6 @@ impl Admin {
             settings,
             plan,
             tls,
-            backups: Arc::default(),
         })
     }
 

@@ -10,7 +10,7 @@ use tokio::task::spawn_blocking;
 use tokio_util::io::SyncIoBridge;
 
 use crate::admin::command;
-use crate::console::{describe_backup, errln, megabytes, outln, progress};
+use crate::console::{errln, megabytes, outln, progress};
 use crate::embedded::SecretOptions;
 use crate::setup::Setup;
 
@@ -39,11 +39,11 @@ pub async fn main(options: BackupOptions) -> ExitCode {
     let saved = spawn_blocking(move || save(&options).map_err(|error| error.to_string())).await;
     match saved.unwrap_or_else(|error| Err(error.to_string())) {
         Ok(facts) if file == Path::new(STDOUT) => {
-            errln!("wrote {}", describe_backup(&facts));
+            errln!("wrote {facts}");
             ExitCode::SUCCESS
         }
         Ok(facts) => {
-            outln!("{}: saved {}", file.display(), describe_backup(&facts));
+            outln!("{}: saved {facts}", file.display());
             ExitCode::SUCCESS
         }
         Err(error) => {

@@ -13,7 +13,7 @@ use quorate::hooks::with_epoch_seen_at;
 use quorate::{Epoch, ServerId, WallTime};
 
 use crate::config::{Directories, ServerPlan};
-use crate::console::{describe_backup, errln, out};
+use crate::console::{errln, out};
 use crate::data_dir::{
     DataSource, ensure_no_data, ensure_not_interrupted, file_system, move_data_away, replace_data,
     show_progress,
@@ -80,7 +80,7 @@ pub fn restore(options: &RestoreOptions) -> ExitCode {
         let _progress = show_progress("restoring", 2 * fs::metadata(file).map_or(0, |file| file.len()), new);
         let facts =
             backup::restore_with(file, file_system(new)?, &plan.storage, &options.founding.options(plan))?;
-        Ok(format!("Restored {}.\n", describe_backup(&facts)))
+        Ok(format!("Restored {facts}.\n"))
     };
     report(replace_data(&options.config, DataSource::Quorate, create))
 }

@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use super::{OpenStorage, ServerBuilder};
+use crate::backup::BackupSchedule;
 use crate::consensus::Founders;
 use crate::node::NodeConfig;
 use crate::peer::{Ensemble, PeerConfig};
@@ -28,6 +29,9 @@ impl Setup {
     /// Parses the settings. Of several mistakes, reports the first in the order of this function.
     pub(in crate::server) fn parse(builder: &mut ServerBuilder) -> Result<Self, StartError> {
         check_missing_secret(builder)?;
+        if let Some(mistake) = builder.backup_schedule.as_ref().and_then(BackupSchedule::mistake) {
+            return Err(StartError::Settings(mistake.to_owned()));
+        }
         if let Some(for_seeds) = setting_for_seeds(builder)
             && let Some(other) = setting_for_list(builder).or(setting_with_fixed_id(builder))
         {

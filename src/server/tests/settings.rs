@@ -1,6 +1,7 @@
 //! Each setting arrives with each way to start. `pairs` has those that depend on each other.
 
 use super::*;
+use crate::backup::BackupSchedule;
 use crate::machine::{Context, Machine, Machines};
 use crate::node::{Monitor, NodeConfig, SystemClock};
 use crate::peer::{Input, Limits, Output, Status};
@@ -84,7 +85,7 @@ impl Monitor for Turns {
     }
 }
 
-const SETTINGS: [(&str, Set, Arrives); 19] = [
+const SETTINGS: [(&str, Set, Arrives); 20] = [
     (
         "timing",
         |it| it.timing(Timing { session_max: LONG, ..Timing::default() }),
@@ -135,6 +136,19 @@ const SETTINGS: [(&str, Set, Arrives); 19] = [
     ),
     ("own_thread", |it| it.own_thread(true), |it| it.thread.is_some()),
     ("clients", |it| it.clients(free_address()), |it| it.accepting.is_some()),
+    (
+        "backups",
+        |it| {
+            let dir = it.dir.join("backups");
+            fs::create_dir_all(&dir).unwrap();
+            it.backups(BackupSchedule::new(dir))
+        },
+        |it| {
+            fs::read_dir(it.dir.join("backups"))
+                .unwrap()
+                .any(|file| crate::backup::check(file.unwrap().path()).is_ok())
+        },
+    ),
     ("monitor", |it| it.monitor(Arc::new(Turns)), |_| HAS_SEEN_TURN.swap(false, Ordering::Relaxed)),
 ];
 
@@ -144,7 +158,12 @@ async fn each_setting_of_the_builder_arrives_with_each_way_to_start() {
         let (dir, clock) = (Dir::new("settings"), Arc::new(SystemClock::new().unwrap()));
         let all = SETTINGS.iter().fold(builder(&dir.0, config()), |builder, (_, set, _)| set(builder));
         let server = all.clock(clock.clone(), [9; 32]).start().await.unwrap();
-        server.node().status().await.unwrap();
+        let first_backup = async {
+            while server.node().host_state().backups.lock().last == 0 {
+                tokio::time::sleep(Duration::from_millis(10)).await;
+            }
+        };
+        assert!(tokio::time::timeout(LONG, first_backup).await.is_ok(), "`backups` with {way}");
         for (setting, _, arrives) in SETTINGS {
             assert!(arrives(&server), "`{setting}` with {way}");
         }
