@@ -1,6 +1,7 @@
 //! The service, mounted in a router of axum.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+mod backups;
 mod work;
 
 use std::sync::Arc;
