@@ -90,6 +90,23 @@ fn no_run_begins_on_a_replica_after_its_signal() {
 }
 
 #[test]
+fn no_run_begins_if_the_signal_arrives_while_its_attempt_is_being_counted() {
+    check(0..1, async |world: World| {
+        let job = Job::start(&world, seconds(1), Duration::ZERO, seconds(5)).await;
+        let holder = job.holder();
+        world.sleep(seconds(2)).await;
+        // At the due time, one write reads the ensemble's clock, and the next counts the attempt.
+        holder.client().exists("/job/next-run").watch().await.unwrap().watch.await.unwrap();
+        world.sleep(Duration::from_micros(1)).await;
+        assert_eq!(job.begun.lock().len(), 1);
+        holder.shut_down().await;
+        until(&world, || job.begun.lock().len() == 2).await;
+        let begun = job.begun.lock();
+        assert_ne!(begun[0].0, begun[1].0);
+    });
+}
+
+#[test]
 fn hung_run_delays_no_refusal_and_is_cancelled_at_the_limit_or_before_the_stop_timeout() {
     for (limit, expected) in [(seconds(4), seconds(4)), (Duration::MAX, seconds(20))] {
         check(0..1, async |world: World| {
