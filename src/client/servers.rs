@@ -46,6 +46,9 @@ pub trait Dialler: Send {
     /// Returns the number of addresses in the server list.
     fn len(&self) -> usize;
 
+    /// Returns whether the list has several entries, or one name that resolves to several addresses.
+    fn has_several_addresses(&self) -> bool;
+
     /// Replaces the server list.
     fn set_servers(&mut self, addresses: Vec<String>);
 

@@ -289,11 +289,13 @@ fn new_address_in_a_late_answer_is_dialled_immediately_even_at_the_cap() {
     caller.lookups = None;
     caller.refresh();
     caller.run_until(3_000);
+    let dialled = caller.dials.len();
+    assert!(dialled >= MAX_OPEN);
     caller.schedule.handle_lookup("one", Ok(strings(&["c", "b", "a"])));
     caller.schedule.handle_lookup("two", Ok(strings(&["d", "b", "a"])));
     caller.run_until(3_000);
-    assert_eq!(caller.targets()[MAX_OPEN..], [("two", "d")]);
-    assert_eq!(caller.sources()[MAX_OPEN..], [AddressSource::Lookup]);
+    assert_eq!(caller.targets()[dialled..], [("two", "d")]);
+    assert_eq!(caller.sources()[dialled..], [AddressSource::Lookup]);
 }
 
 #[test]

@@ -222,6 +222,14 @@ async fn forward(mut worker: DuplexStream) -> io::Result<()> {
     copy_bidirectional(&mut worker, &mut net::connect("app:2181").await?).await.map(drop)
 }
 
+/// Like [`forward`], but the session request never arrives.
+async fn forward_only_the_greeting(worker: DuplexStream) -> io::Result<()> {
+    let (from_worker, mut to_worker) = split(worker);
+    let mut server = net::connect("app:2181").await?;
+    copy(&mut from_worker.take(GREETING_LEN), &mut server).await?;
+    copy(&mut server, &mut to_worker).await.map(drop)
+}
+
 #[test]
 fn client_whose_first_dial_is_answered_promptly_opens_one_connection() {
     check(0..1, async |world: World| {
@@ -285,14 +293,33 @@ fn worker_leaves_a_server_that_answers_the_greeting_but_not_the_session_request(
     check(0..1, async |world: World| {
         let (_replicas, routes) = (ensemble(&world, &SERVERS[..1]).await, Routes::default());
         let first = relay(&world, "first", |_, worker| forward(worker));
-        relay(&world, "hung", |_, worker| async move {
-            let (from_worker, mut to_worker) = split(worker);
-            let mut server = net::connect("app:2181").await?;
-            copy(&mut from_worker.take(GREETING_LEN), &mut server).await?;
-            copy(&mut server, &mut to_worker).await.map(drop)
-        });
+        relay(&world, "hung", |_, worker| forward_only_the_greeting(worker));
         routes.set_balancer("service", &["first", "hung", SERVERS[0]]);
         assert_locks_survive(&world, &routes, "service", 1, async { first.crash() }).await;
+    });
+}
+
+#[test]
+fn worker_with_one_name_leaves_such_a_server_in_time_to_pass_several_dead_ones() {
+    check(0..1, async |world: World| {
+        let (_replicas, routes) = (ensemble(&world, &SERVERS[..1]).await, Routes::default());
+        let first = relay(&world, "first", |_, worker| forward(worker));
+        relay(&world, "hung", |_, worker| forward_only_the_greeting(worker));
+        // Both addresses lead to one balancer, which fixes the order of the servers.
+        routes.set_name("pods", &["service", "service"]);
+        routes.set_balancer("service", &[["first", "hung"].as_slice(), &[DEAD; 7], &SERVERS[..1]].concat());
+        assert_locks_survive(&world, &routes, "pods", 1, async { first.crash() }).await;
+    });
+}
+
+#[test]
+fn worker_keeps_its_lock_although_the_first_twenty_addresses_of_its_name_are_dead() {
+    check(0..1, async |world: World| {
+        let (_replicas, routes) = (ensemble(&world, &SERVERS[..1]).await, Routes::default());
+        let first = relay(&world, "first", |_, worker| forward(worker));
+        routes.set_name("pods", &["service"; 21]);
+        routes.set_balancer("service", &[["first"].as_slice(), &[DEAD; 20], &SERVERS[..1]].concat());
+        assert_locks_survive(&world, &routes, "pods", 1, async { first.crash() }).await;
     });
 }
 

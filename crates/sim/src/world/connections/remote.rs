@@ -102,6 +102,10 @@ impl Dialler for CheckedDialler {
         self.dialler.len()
     }
 
+    fn has_several_addresses(&self) -> bool {
+        self.dialler.has_several_addresses()
+    }
+
     /// A simulated client keeps its servers.
     fn set_servers(&mut self, _: Vec<String>) {}
 
