@@ -6,8 +6,9 @@
 use std::cell::Cell;
 
 /// After this many readings in one virtual instant, each further reading takes a microsecond. Otherwise a loop that waits for the clock,
-/// such as `recv_timeout` or the calibration of the crate quanta, would never end.
-const FREE_READINGS: u32 = 10_000;
+/// such as `recv_timeout` or the calibration of the crate quanta, would never end. Ordinary code must stay below this number, although
+/// a cache may read the clock for each of its entries, and an allocator such as mimalloc whenever it frees a page.
+const FREE_READINGS: u32 = 1_000_000;
 
 /// After the thread has blocked this often between the readings of one virtual instant, the clocks follow each further real wait.
 /// Otherwise a loop that sleeps until a deadline, or a timeout of parking_lot, would wait for all of the [`FREE_READINGS`].
@@ -102,8 +103,8 @@ impl State {
 
     /// Returns the monotonic clock.
     ///
-    /// It starts at zero because the kernel compares the deadline of std's blocking waits with the real uptime. With a later start,
-    /// such a wait could last for days.
+    /// It starts at zero because the kernel compares the deadline of std's blocking waits with the real uptime. Such a wait
+    /// blocks for as long as this clock is ahead of the uptime, so with a later start it could last for days.
     pub(crate) const fn monotonic(&self) -> i64 {
         self.now.saturating_add(self.lead)
     }

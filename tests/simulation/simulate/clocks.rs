@@ -102,6 +102,14 @@ fn neither_computing_nor_a_few_real_waits_move_the_clock() {
 }
 
 #[test]
+fn many_readings_do_not_move_the_clock() {
+    simulate_alone(0..1, async |_: World| {
+        let began = Instant::now();
+        assert_eq!((0..500_000).map(|_| began.elapsed()).max(), Some(Duration::ZERO));
+    });
+}
+
+#[test]
 fn other_threads_keep_real_clocks() {
     let (instant, wall) = (Instant::now(), SystemTime::now());
     let assert_real = || {
