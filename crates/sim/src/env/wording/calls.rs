@@ -5,8 +5,10 @@ use quorate::types::{
     Condition, ExpectedVersion, Lifetime, Query, Read, ReadResult, Stat, Write, WriteResult,
 };
 
+use super::values::describe_value;
+
 /// How many characters of a value are shown, and how many items of a list.
-const VALUE_LEN: usize = 80;
+pub(super) const VALUE_LEN: usize = 80;
 const ITEMS: usize = 4;
 
 pub(crate) fn describe_request(request: &Request) -> String {
@@ -22,7 +24,7 @@ pub(crate) fn describe_request(request: &Request) -> String {
             format!("{}{}{}", describe_read(read), level(chosen), if *watch { ", with a watch" } else { "" })
         }
         Request::Query(Query::Machine { path, query }, chosen) => {
-            format!("query {path} {}{}", value(query), level(chosen))
+            format!("query {path} {}{}", describe_value(query), level(chosen))
         }
         Request::Query(Query::Entries { path, .. }, chosen) => format!("entries {path}{}", level(chosen)),
         Request::Watch(WatchRequest::Add { path, .. }) => format!("watch {path}"),
@@ -41,7 +43,7 @@ pub(crate) fn describe_answer(answer: &Answer) -> String {
         Answer::Found(ReadResult::Stat(stat)) => describe_stat(stat),
         Answer::Found(ReadResult::Children { names, .. }) => list(names.iter().map(str::to_owned)),
         Answer::Found(ReadResult::ChildrenPage { names, .. }) => list(names.iter().map(ToString::to_string)),
-        Answer::Machine(encoded) => value(&encoded.bytes),
+        Answer::Machine(encoded) => describe_value(&encoded.bytes),
         _ => "ok".to_owned(),
     }
 }
@@ -74,7 +76,7 @@ fn describe_write(write: &Write, condition_of: &dyn Fn(usize) -> Option<Conditio
             )
         }
         Write::SetData { path, data: Some(command), .. } if condition == Some(Condition::Command) => {
-            format!("send {path} {}", value(command))
+            format!("send {path} {}", describe_value(command))
         }
         Write::SetData { path, data, expected } => {
             format!("set {path} {}{}", text(data.as_deref()), only_if(expected))
@@ -106,7 +108,7 @@ fn describe_result(result: &WriteResult) -> String {
     match result {
         WriteResult::Created { path, .. } => format!("created {path}"),
         WriteResult::DataSet(stat) => describe_stat(stat),
-        WriteResult::Replied(encoded) => value(&encoded.bytes),
+        WriteResult::Replied(encoded) => describe_value(&encoded.bytes),
         WriteResult::Multi(results) => list(results.iter().map(describe_result)),
         _ => "ok".to_owned(),
     }
@@ -128,13 +130,6 @@ fn list(items: impl Iterator<Item = String>) -> String {
 fn text(data: Option<&[u8]>) -> String {
     let data = data.unwrap_or_default();
     format!("{:?}", shortened(&String::from_utf8_lossy(data.get(..VALUE_LEN * 5).unwrap_or(data))))
-}
-
-/// Describes a value of a machine. Only a short one is decoded, because a long one may be too deep for the stack.
-fn value(encoded: &[u8]) -> String {
-    let json =
-        (encoded.len() <= VALUE_LEN * 3).then(|| rmp_serde::from_slice::<serde_json::Value>(encoded).ok());
-    json.flatten().map_or_else(|| text(Some(encoded)), |json| shortened(&json.to_string()))
 }
 
 pub(crate) fn shortened(text: &str) -> String {
