@@ -1,13 +1,16 @@
 //! The text and the page of a failure.
 
 use std::cell::Cell;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
+use quorate::machine::{Context, Machine, Machines};
 use quorate::recipes::{Lock, Queue};
 use quorate::service::BoxError;
 use quorate::{Client, Server};
 use quorate_sim::{Actor, KeptEvents, Page, World, WorldConfig, check, check_with};
-use serde_json::Value;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
 
 use super::child::report_of;
 
@@ -64,6 +67,69 @@ fn report_of_a_busy_queue_has_the_calls_at_the_fault_and_folds_the_routine() {
     assert!(report.contains(r#"create /bill-5 "" -> NodeExists"#));
     assert!(report.matches("  shop  ").count() <= 5);
     assert!(!report.contains("create /zookeeper") && !report.contains("fires: Created /orders/entries/"));
+}
+
+/// Replies with its command. A query returns a map with this many numbers as keys.
+#[derive(Clone, Default, Serialize, Deserialize)]
+struct Echo;
+
+impl Machine for Echo {
+    type Command = Value;
+    type Reply = Value;
+    type Query = u64;
+    type Answer = BTreeMap<u64, Option<Option<bool>>>;
+
+    fn apply(&mut self, command: Value, _: &Context) -> Value {
+        command
+    }
+
+    fn query(&self, count: u64) -> Self::Answer {
+        // The fourth value needs the extended encoding.
+        (0..count).map(|key| (key, Some((key < 3).then_some(true)))).collect()
+    }
+}
+
+#[test]
+fn report_decodes_the_values_of_a_machine_whatever_their_length_and_form() {
+    let test = async |world: World| {
+        world.set_machines(&Machines::new().with::<Echo>("echo"));
+        let echo = world.client().machine::<Echo>("echo");
+        echo.send(json!(vec![json!({ "name": "bolt", "count": 1_u64 << 40 }); 500])).await.unwrap();
+        echo.send((0..100).fold(json!(1), |inner, _| json!([inner]))).await.unwrap();
+        echo.query(2).await.unwrap();
+        echo.query(4).await.unwrap();
+        panic!("it fails");
+    };
+    let Some(report) = report_of("values", || check(0..1, test)) else { return };
+    for expected in [
+        r#"echo [{"count":1099511627776,"name":"bolt"},{"count":"#,
+        r#"… -> [{"count":1099511627776,"#,
+        "echo (a deeply nested value of 101 bytes)",
+        "echo 2 -> {0:true,1:true}",
+        "echo 4 -> {0:true,1:true,2:true,3:",
+    ] {
+        assert!(report.contains(expected), "{expected}: {report}");
+    }
+    assert!(!report.contains(char::REPLACEMENT_CHARACTER), "{report}");
+}
+
+#[test]
+fn report_folds_the_calls_of_recipes_before_the_commands_of_the_user() {
+    let test = async |world: World| {
+        world.set_machines(&Machines::new().with::<Echo>("echo"));
+        let client = world.client();
+        let (echo, lock) = (client.machine::<Echo>("echo"), Lock::new(&client, "/orders").unwrap());
+        for order in 0..20 {
+            echo.send(json!({ "order": order })).await.unwrap();
+            for _ in 0..4 {
+                lock.acquire().await.unwrap().release().await.unwrap();
+            }
+        }
+        panic!("it fails");
+    };
+    let Some(report) = report_of("recipes", || check(0..1, test)) else { return };
+    assert!((14..20).all(|order| report.contains(&format!(r#"echo {{"order":{order}}}"#))), "{report}");
+    assert_eq!(report.matches("release: delete /orders/").count(), 1, "{report}");
 }
 
 #[test]

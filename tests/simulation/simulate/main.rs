@@ -11,6 +11,7 @@
 mod clocks;
 mod randomness;
 mod seeds;
+mod threads;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;

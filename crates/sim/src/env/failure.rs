@@ -87,7 +87,7 @@ pub enum Failure {
     /// instead of on threads or another runtime.
     #[error(
         "a task was woken from another thread; use only the clock and the tasks of the world. On a host, call a function \
-        directly instead of with `spawn_blocking`, keep data in memory instead of using `tokio::fs`, and use `quorate_sim::net` \
+        directly instead of with `spawn_blocking` or on a thread, keep data in memory instead of using `tokio::fs`, and use `quorate_sim::net` \
         instead of `tokio::net`"
     )]
     ForeignWake,

@@ -18,6 +18,7 @@ use crate::checks::{
     Checker, Coverage, Ensembles, Holders, Leases, Ledger, Oracle, QueueItems, Reach, Registers, SessionCheck,
 };
 use crate::env::disk::FaultCounters;
+use crate::env::executor::ForeignWakes;
 #[cfg(feature = "tokio-no-provider")]
 use crate::env::executor::TokioTimers;
 use crate::env::report::timeline::Timeline;
@@ -443,11 +444,14 @@ impl World {
         let mut until = executor.now() + self.inner.config.time_limit;
         self.inner.chaos.lock().overtime = Duration::ZERO;
         let woken = Arc::new(Flag(AtomicBool::new(true)));
-        let waker = Waker::from(Arc::clone(&woken));
+        let foreign_wakes = ForeignWakes::default();
+        let waker = foreign_wakes.watch(Waker::from(Arc::clone(&woken)));
         loop {
-            if woken.0.swap(false, Ordering::Relaxed)
-                && let Poll::Ready(value) = future.as_mut().poll(&mut Context::from_waker(&waker))
-            {
+            let is_woken = woken.0.swap(false, Ordering::Acquire);
+            if foreign_wakes.has_any() {
+                return Err(Failure::ForeignWake);
+            }
+            if is_woken && let Poll::Ready(value) = future.as_mut().poll(&mut Context::from_waker(&waker)) {
                 self.inner.checker.finish(executor.now());
                 #[cfg(feature = "tokio-no-provider")]
                 self.inner.hosts.finish(self);
@@ -580,7 +584,7 @@ struct Flag(AtomicBool);
 
 impl Wake for Flag {
     fn wake(self: Arc<Self>) {
-        self.0.store(true, Ordering::Relaxed);
+        self.0.store(true, Ordering::Release);
     }
 }
 

@@ -16,6 +16,9 @@ const LAST: usize = 8;
 /// The same for the routine of a bystander: a process that is not the victim of the fault, or not the last to act.
 const OF_BYSTANDER: usize = 2;
 
+/// The same for the routine of recipes, in any process.
+const OF_RECIPES: usize = 2;
+
 /// Entries are routine if this many of them differ only in their numbers.
 const ROUTINE: usize = 8;
 
@@ -32,8 +35,8 @@ pub(crate) fn narrate(timeline: &TimelineState) -> String {
     let (shown, mut lines, mut omitted) = (choose(&entries, &routine), Vec::new(), 0);
     let width =
         entries.iter().map(|entry| timeline.name(entry.actor).chars().count()).max().unwrap_or(0).min(40);
-    if let Some(host) = timeline.started_thread {
-        lines.push(format!("{} has started a thread", timeline.name(host)));
+    if let Some((host, how)) = timeline.thread_use {
+        lines.push(format!("{} {how}", timeline.name(host)));
     }
     for entry in &entries {
         if !shown.contains(&entry.number) {
@@ -86,26 +89,53 @@ fn choose(entries: &[Entry], routine: &BTreeSet<u64>) -> BTreeSet<u64> {
     for entry in entries.iter().filter(|entry| !shown.contains(&entry.number)) {
         by_process.entry(entry.actor).or_default().push(entry);
     }
+    let last_actor = entries.iter().rfind(|entry| !is_of_recipe(entry)).or(entries.last()).map(|it| it.actor);
     for (process, own) in &by_process {
-        let mut show = |near: Vec<&&Entry>, with_routine: usize| {
-            for (distance, entry) in near.into_iter().enumerate() {
-                if distance < with_routine || !routine.contains(&entry.number) {
-                    shown.insert(entry.number);
-                }
-            }
-        };
         for fault in faults.clone().take(3) {
             let is_victim = fault.actor == *process;
             for moment in [Some(fault.began), fault.ended].into_iter().flatten() {
                 let (before, after) = own.split_at(own.partition_point(|entry| entry.began <= moment));
-                show(before.iter().rev().take(AROUND).collect(), if is_victim { AROUND } else { 0 });
-                show(after.iter().take(AROUND).collect(), if is_victim { AROUND } else { OF_BYSTANDER });
+                let (earlier, later) = if is_victim { (AROUND, AROUND) } else { (0, OF_BYSTANDER) };
+                shown.extend(nearest(before.iter().rev().copied(), AROUND, earlier, routine));
+                shown.extend(nearest(after.iter().copied(), AROUND, later, routine));
             }
         }
-        let is_last = entries.last().is_some_and(|entry| entry.actor == *process);
-        show(own.iter().rev().take(LAST).collect(), if is_last { LAST } else { OF_BYSTANDER });
+        let with_routine = if last_actor == Some(*process) { LAST } else { OF_BYSTANDER };
+        shown.extend(nearest(own.iter().rev().copied(), LAST, with_routine, routine));
     }
     shown
+}
+
+/// Returns the numbers of the entries to show among the first `count`, of which only the first `with_routine` may be routine.
+///
+/// The entries of recipes are folded first: they do not displace the user's, and none is shown beyond a folded entry of the user.
+fn nearest<'a>(
+    entries: impl Iterator<Item = &'a Entry> + Clone,
+    count: usize,
+    with_routine: usize,
+    routine: &BTreeSet<u64>,
+) -> Vec<u64> {
+    let is_shown = |distance, entry: &Entry, limit| distance < limit || !routine.contains(&entry.number);
+    let of_user = entries.clone().filter(|entry| !is_of_recipe(entry)).take(count).enumerate();
+    let mut shown: Vec<_> = of_user
+        .filter(|(distance, entry)| is_shown(*distance, entry, with_routine))
+        .map(|(_, it)| it.number)
+        .collect();
+    for (distance, entry) in entries.take(count).enumerate() {
+        if is_of_recipe(entry) {
+            shown.extend(is_shown(distance, entry, with_routine.min(OF_RECIPES)).then_some(entry.number));
+        } else if !shown.contains(&entry.number) {
+            break;
+        }
+    }
+    shown
+}
+
+/// Returns whether an entry is a recipe's own call, or is about the node of a lock.
+fn is_of_recipe(entry: &Entry) -> bool {
+    // The user's fenced writes begin with a check of that node.
+    let is_of_lock = entry.text.contains("/_c_") && !entry.text.starts_with("multi [check");
+    entry.is_of_recipe || is_of_lock && entry.kind != EntryKind::Log
 }
 
 fn describe(Entry { kind, began, ended, text, .. }: &Entry) -> String {

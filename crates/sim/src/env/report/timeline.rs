@@ -30,8 +30,8 @@ pub(crate) struct TimelineState {
     pub(crate) names: BTreeMap<Actor, Arc<str>>,
     /// The process whose code runs now.
     pub(crate) running: Option<Actor>,
-    /// The host that has failed the world by starting a thread. The failure has no field for it.
-    pub(crate) started_thread: Option<Actor>,
+    /// The host that has failed the world by using a thread, and how it did. The failure has no field for that.
+    pub(crate) thread_use: Option<(Actor, &'static str)>,
     pub(crate) clients: BTreeMap<u64, ClientView>,
     /// The sessions that the quorum still has.
     pub(crate) sessions: BTreeMap<SessionId, SessionView>,
@@ -69,6 +69,8 @@ pub(crate) struct Entry {
     pub(crate) began: Time,
     pub(crate) ended: Option<Time>,
     pub(crate) text: String,
+    /// Whether a task or a method of a recipe has made this call.
+    pub(crate) is_of_recipe: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, strum::IntoStaticStr)]
@@ -103,10 +105,25 @@ impl Timeline {
         let mut state = self.lock();
         let number = state.next_number();
         if state.is_recording {
-            let entry = Entry { number, actor, kind, began: self.executor.now(), ended: None, text: text() };
+            let entry = Entry {
+                number,
+                actor,
+                kind,
+                began: self.executor.now(),
+                ended: None,
+                text: text(),
+                is_of_recipe: false,
+            };
             state.open.insert(number, entry);
         }
         number
+    }
+
+    /// Marks an entry that has not ended as the call of a recipe.
+    pub(crate) fn attribute_to_recipe(&self, number: u64) {
+        if let Some(entry) = self.lock().open.get_mut(&number) {
+            entry.is_of_recipe = true;
+        }
     }
 
     pub(crate) fn end(&self, number: u64, complete: impl FnOnce(&mut Entry)) {

@@ -23,6 +23,7 @@ use quorate::types::Time;
 use super::clients_runtime::ClientsRuntime;
 use super::exit::ExitGuard;
 use crate::env::IN_RUNTIME_ADVICE;
+use crate::env::executor::ForeignWakes;
 use crate::env::report::panics;
 use crate::env::report::timeline::{EntryKind, Timeline};
 use crate::{Actor, Executor, Failure, World, WorldConfig};
@@ -72,6 +73,8 @@ pub(super) struct HostRuntime {
     /// Set when the runtime has nothing to do. That keeps it from moving its clock to the next timer.
     idle: Arc<Signal>,
     has_started_thread: Arc<AtomicBool>,
+    /// Sees the wakes of `main` and of the other observed futures. Tokio has no hook for the wakers of the tasks from `tokio::spawn`.
+    foreign_wakes: ForeignWakes,
     /// The same moment on both clocks.
     origin: (Time, Instant),
     /// The second runtime of the process, if it has one.
@@ -121,6 +124,7 @@ impl HostRuntime {
             pump,
             idle,
             has_started_thread,
+            foreign_wakes: ForeignWakes::default(),
             origin,
             clients: None,
         })
@@ -174,6 +178,7 @@ impl HostRuntime {
         let outer = substitute_platform(Some(Arc::clone(&self.platform)));
         self.executor.set_outer_waker(Some(Arc::clone(&self.pump).into()));
         let outer_observers = observe_clients(Some(Arc::clone(&self.observers)));
+        let outer_wakes = ForeignWakes::set_current(Some(self.foreign_wakes.clone()));
         let run = || {
             self.runtime.block_on(async {
                 let now = self.origin.1 + at.since(self.origin.0);
@@ -184,6 +189,7 @@ impl HostRuntime {
         };
         // Tokio catches the panics of tasks, and reports them only to a task that awaits the result.
         let ((), panics) = panics::collect(false, || self.timeline.as_process(self.actor, run));
+        ForeignWakes::set_current(outer_wakes);
         observe_clients(outer_observers);
         self.executor.set_outer_waker(None);
         substitute_platform(outer);
@@ -193,11 +199,17 @@ impl HostRuntime {
                 Err(Failure::Panicked { at, what: explain_panic(&self.name, what) })
             }
             None if self.has_started_thread.load(Ordering::Relaxed) => {
-                self.timeline.lock().started_thread = Some(self.actor);
-                Err(Failure::ForeignWake)
+                Err(self.blame("has started a thread"))
             }
+            None if self.foreign_wakes.has_any() => Err(self.blame("was woken from another thread")),
             None => Ok(()),
         }
+    }
+
+    /// Records for the report how this host has used a thread, and returns the failure.
+    fn blame(&self, how: &'static str) -> Failure {
+        self.timeline.lock().thread_use = Some((self.actor, how));
+        Failure::ForeignWake
     }
 }
 

@@ -2,7 +2,7 @@
 //!
 //! Futures are nested: a job runs within a session's work, which runs within `main`. A call or a wait belongs to the innermost one.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll, Wake, Waker};
@@ -17,6 +17,7 @@ use quorate::types::Time;
 
 use super::kind::Place;
 use super::position::{Origin, Position};
+use crate::env::executor::WatchedWaker;
 use crate::env::wording::calls::describe_request;
 use crate::world::chaos::state::Chaos;
 use crate::{Actor, Executor};
@@ -27,6 +28,9 @@ const LIKELY_WAITS_MILLIS: [u64; 5] = [1, 4, 8, 16, 40];
 thread_local! {
     /// The observed futures that are being polled, from the outermost.
     static STACK: RefCell<Vec<Frame>> = const { RefCell::new(Vec::new()) };
+
+    /// Whether the innermost of them belongs to a recipe. Unlike the stack, this is also maintained without `explore`.
+    static IS_IN_RECIPE: Cell<bool> = const { Cell::new(false) };
 }
 
 /// Follows code of one process. It does nothing in a world that has not called `explore`.
@@ -51,7 +55,12 @@ impl Follower {
             self.offer_wait(Place::InRecipe, format!("as it calls `{name}`"));
         }
         let position = Arc::new(Mutex::new(Position::new(kind)));
-        Box::new(Task { follower: self.clone(), position, wakes: Arc::default() })
+        Box::new(Task {
+            follower: self.clone(),
+            position,
+            wakes: Arc::default(),
+            waker: WatchedWaker::default(),
+        })
     }
 
     pub(in crate::world::chaos) fn begin_call(&self) {
@@ -112,6 +121,11 @@ impl Follower {
     }
 }
 
+/// Returns whether the running code is known to be that of a recipe.
+pub(in crate::world::chaos) fn is_in_recipe() -> bool {
+    IS_IN_RECIPE.get()
+}
+
 /// Returns whether quorate makes a call for itself, for example to watch the node of a lock.
 fn is_bookkeeping(call: &str) -> bool {
     // The user's fenced writes begin with a check of that node.
@@ -124,10 +138,14 @@ struct Task {
     follower: Follower,
     position: Arc<Mutex<Position>>,
     wakes: Arc<Wakes>,
+    waker: WatchedWaker,
 }
 
 impl TaskObserver for Task {
     fn poll(&mut self, context: &mut Context<'_>, poll: &mut dyn FnMut(&mut Context<'_>) -> Poll<()>) {
+        let waker = self.waker.wrap(context.waker());
+        let context = &mut Context::from_waker(&waker);
+        let _outer = OuterCode(IS_IN_RECIPE.replace(self.position.lock().is_internal()));
         if !self.follower.chaos.has_explored() {
             self.position.lock().origin = Origin::Unknown;
             _ = poll(context);
@@ -198,6 +216,15 @@ impl Wake for Wakes {
     fn wake(self: Arc<Self>) {
         self.is_asleep.store(false, Ordering::Relaxed);
         self.outer.wake();
+    }
+}
+
+/// Restores [`IS_IN_RECIPE`] after a poll, also if it panics.
+struct OuterCode(bool);
+
+impl Drop for OuterCode {
+    fn drop(&mut self) {
+        IS_IN_RECIPE.set(self.0);
     }
 }
 
