@@ -1,6 +1,7 @@
 //! A service's own state machine: planted bugs, versions, guards and watches.
 
 use std::collections::{HashMap, HashSet};
+use std::marker::PhantomData;
 use std::time::{Duration, SystemTime};
 
 use futures::future::try_join_all;
@@ -9,6 +10,7 @@ use quorate::machine::{Context, Machine, Machines};
 use quorate::recipes::{Leadership, Lock, Term};
 use quorate::{ErrorCode, SeededRng, SessionId};
 use quorate_sim::{Release, Swarm, World, check_machine, check_releases};
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::support::{Replica, check, seconds};
@@ -365,6 +367,156 @@ fn check_of_two_releases_finds_an_apply_that_has_changed_without_a_branch() {
     let message =
         message_of(|| check_releases(0..5, &[old(), Release::new::<Twice<false>>(|_| Add::One, |_| ())]));
     assert!(message.contains("without a branch on the version"), "{message}");
+}
+
+/// A sum in one release. The new parts of its command `C` take effect with the version `FROM`.
+#[derive(Serialize, Deserialize)]
+#[serde(bound = "")]
+struct Sum<C, const VERSION: u16, const FROM: u16 = VERSION>(u64, PhantomData<fn(C)>);
+
+trait Addition: Serialize + DeserializeOwned + Send + 'static {
+    fn draw(rng: &mut SeededRng) -> Self;
+
+    /// Returns what the command adds, given whether its new parts are in effect.
+    fn amount(self, is_in_effect: bool) -> u64;
+}
+
+#[derive(Serialize, Deserialize)]
+enum Plain {
+    Add {},
+}
+
+/// Has a new field and a new variant, and writes an old command as `Plain` does.
+#[derive(Serialize, Deserialize)]
+enum Extended {
+    Add {
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        bonus: Option<u64>,
+    },
+    AddTen,
+}
+
+/// Writes its new field even if it is not used.
+#[derive(Serialize, Deserialize)]
+enum Wordy {
+    Add { bonus: Option<u64> },
+}
+
+#[derive(Serialize, Deserialize)]
+enum Renamed {
+    Increase {},
+}
+
+impl Addition for Plain {
+    fn draw(_: &mut SeededRng) -> Self {
+        Self::Add {}
+    }
+
+    fn amount(self, _: bool) -> u64 {
+        1
+    }
+}
+
+impl Addition for Extended {
+    fn draw(rng: &mut SeededRng) -> Self {
+        if rng.chance(1, 4) { Self::AddTen } else { Self::Add { bonus: rng.chance(1, 2).then_some(5) } }
+    }
+
+    fn amount(self, is_in_effect: bool) -> u64 {
+        match self {
+            Self::Add { bonus } => 1 + bonus.filter(|_| is_in_effect).unwrap_or(0),
+            Self::AddTen => 10 * u64::from(is_in_effect),
+        }
+    }
+}
+
+impl Addition for Wordy {
+    fn draw(_: &mut SeededRng) -> Self {
+        Self::Add { bonus: None }
+    }
+
+    fn amount(self, _: bool) -> u64 {
+        1
+    }
+}
+
+impl Addition for Renamed {
+    fn draw(_: &mut SeededRng) -> Self {
+        Self::Increase {}
+    }
+
+    fn amount(self, _: bool) -> u64 {
+        1
+    }
+}
+
+impl<C, const VERSION: u16, const FROM: u16> Default for Sum<C, VERSION, FROM> {
+    fn default() -> Self {
+        Self(0, PhantomData)
+    }
+}
+
+impl<C, const VERSION: u16, const FROM: u16> Clone for Sum<C, VERSION, FROM> {
+    fn clone(&self) -> Self {
+        Self(self.0, PhantomData)
+    }
+}
+
+impl<C: Addition, const VERSION: u16, const FROM: u16> Machine for Sum<C, VERSION, FROM> {
+    const VERSION: u16 = VERSION;
+    const OLDEST_VERSION: u16 = 1;
+    type Command = C;
+    type Reply = ();
+    type Query = ();
+    type Answer = u64;
+
+    fn apply(&mut self, command: C, at: &Context) {
+        self.0 += command.amount(at.version >= FROM);
+    }
+
+    fn query(&self, (): ()) -> u64 {
+        self.0
+    }
+}
+
+impl From<Sum<Plain, 1>> for Sum<Renamed, 2> {
+    fn from(old: Sum<Plain, 1>) -> Self {
+        Self(old.0, PhantomData)
+    }
+}
+
+fn sum_release<C: Addition, const VERSION: u16, const FROM: u16>() -> Release {
+    Release::new::<Sum<C, VERSION, FROM>>(C::draw, |_| ())
+}
+
+fn check_after_plain_sum(next: Release) {
+    check_releases([0], &[sum_release::<Plain, 1, 1>(), next]);
+}
+
+#[test]
+fn check_of_two_releases_finds_an_old_command_that_the_new_build_writes_differently() {
+    let message = message_of(|| check_after_plain_sum(sum_release::<Wordy, 1, 1>()));
+    assert!(message.contains(r#"{"Add":{"bonus":null}}"#), "{message}");
+    assert!(message.contains("`skip_serializing_if`"), "{message}");
+}
+
+#[test]
+fn check_of_two_releases_finds_an_old_command_that_a_new_type_rejects() {
+    let next = || Release::upgrading::<Sum<Plain, 1>, Sum<Renamed, 2>>(Renamed::draw, |_| ());
+    let message = message_of(|| check_after_plain_sum(next()));
+    assert!(message.contains(r#"{"Add":{}}"#) && message.contains("Keep it decodable"), "{message}");
+}
+
+#[test]
+fn check_of_two_releases_finds_a_new_command_that_breaks_a_held_rollback() {
+    check_after_plain_sum(sum_release::<Extended, 2, 2>());
+    let message = message_of(|| check_after_plain_sum(sum_release::<Extended, 2, 1>()));
+    assert!(message.contains("rolled back") && message.contains("must have no effect"), "{message}");
+}
+
+#[test]
+fn release_with_a_new_command_and_the_same_version_need_not_roll_back() {
+    check_after_plain_sum(sum_release::<Extended, 1, 1>());
 }
 
 /// Writes a set item by item, as `imbl` does, so that it looks like a list.

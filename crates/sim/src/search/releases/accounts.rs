@@ -266,6 +266,7 @@ fn release<C: Commands, const VERSION: u16>(habits: Habits) -> Release {
         machines: Machines::new().with::<Accounts<C, VERSION>>(NAME),
         version: Some(VERSION),
         call: Arc::new(move |caller| Box::pin(call::<C, VERSION>(caller, habits))),
+        requests: None,
         kind: ReleaseKind::Ordinary,
         has_ballast: false,
     }

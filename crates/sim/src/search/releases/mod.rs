@@ -3,8 +3,10 @@
 mod accounts;
 mod ballast;
 mod comparisons;
+mod compatibility;
 mod hash_keys;
 mod release;
+mod requests;
 mod rollout;
 
 use std::sync::Arc;
@@ -37,28 +39,41 @@ pub fn check_machine<M: Machine>(
     check_releases(seeds, &[Release::without_queries::<M>(Arc::new(command))]);
 }
 
-/// Tests each release of a machine like [`check_machine`], with queries. If there are several, a further world for each seed rolls
-/// them out in this order, one server after the other, under the commands of both programs.
+/// Tests each release of a machine like [`check_machine`], with queries. If there are several, it also tests their rollout in this
+/// order, one server after the other. For each seed, it checks that:
 ///
-/// In a rollout, a command may be refused with `OtherTypes`, and replies may differ between the servers. Their states must not.
-/// So this finds an `apply` that has changed without a branch on the version, and a conversion that gives a list the order of a
-/// hash set.
+/// * **The states of the servers never differ** in a rollout under load. This finds an `apply` that has changed without a branch on
+///   the version, and a conversion that gives a list the order of a hash set. Replies may differ.
+/// * **Every command and query that the previous release draws succeeds,** during the rollout and after it. Such a command must
+///   also succeed when the new build sends it, which finds a new field without `skip_serializing_if`. Only a command that uses a new
+///   variant or field may be rejected with `OtherTypes`.
+/// * **A release with a higher `VERSION` can be rolled back** while that version is [held](quorate::machine::Machines::holding).
+///   This finds a new variant or field that already has an effect in the old version.
 ///
 /// # Panics
 ///
-/// Panics if a world fails. The message has the seed, the zxid and the likely cause.
+/// Panics if a world fails. The message has the seed, the zxid or the request, and the likely cause.
 #[track_caller]
+#[expect(clippy::panic, reason = "a failed world must fail the calling test")]
 pub fn check_releases(seeds: impl IntoIterator<Item = u64>, releases: &[Release]) {
     for seed in chosen_seeds(seeds) {
-        for releases in releases.chunks(1).chain((releases.len() > 1).then_some(releases)) {
-            if let Some(failure) = Swarm::default().run_releases(seed, releases, false).failure {
-                #[expect(clippy::panic, reason = "a failed world must fail the calling test")]
-                {
-                    panic!("seed {seed}: {failure}");
-                }
-            }
+        if let Err(failure) = check_seed(seed, releases) {
+            panic!("seed {seed}: {failure}");
         }
     }
+}
+
+fn check_seed(seed: u64, releases: &[Release]) -> Result<(), String> {
+    // The scripted rollouts come first, because they are much faster than the random worlds.
+    for (old, new) in releases.iter().zip(releases.iter().skip(1)) {
+        compatibility::check(seed, old, new)?;
+    }
+    for releases in releases.chunks(1).chain((releases.len() > 1).then_some(releases)) {
+        if let Some(failure) = Swarm::default().run_releases(seed, releases, false).failure {
+            return Err(failure.to_string());
+        }
+    }
+    Ok(())
 }
 
 impl Swarm {

@@ -11,9 +11,10 @@ use quorate::machine::{Machine, Machines};
 use quorate::types::{ErrorCode, SeededRng};
 
 use super::NAME;
+use super::requests::{Requests, RequestsOf};
 use crate::{Failure, World};
 
-type Draw<T> = Arc<dyn Fn(&mut SeededRng) -> T + Send + Sync>;
+pub(super) type Draw<T> = Arc<dyn Fn(&mut SeededRng) -> T + Send + Sync>;
 
 /// One release of a program, for [`check_releases`](crate::check_releases): its machine, and what its clients send.
 #[derive(Clone)]
@@ -23,6 +24,8 @@ pub struct Release {
     pub(super) version: Option<u16>,
     /// Makes some calls in one session.
     pub(super) call: Arc<dyn Fn(Caller) -> BoxFuture<'static, ()> + Send + Sync>,
+    /// `None` for the simulator's own releases.
+    pub(super) requests: Option<Arc<dyn Requests>>,
     pub(super) kind: ReleaseKind,
     /// Whether it also has the [large machine](super::ballast).
     pub(super) has_ballast: bool,
@@ -73,6 +76,7 @@ impl Release {
     }
 
     fn of<M: Machine>(command: Draw<M::Command>, query: Option<Draw<M::Query>>) -> Self {
+        let requests = RequestsOf::<M> { command: command.clone(), query: query.clone() };
         let call = move |caller| {
             Box::pin(call::<M>(caller, command.clone(), query.clone())) as BoxFuture<'static, ()>
         };
@@ -80,6 +84,7 @@ impl Release {
             machines: Machines::new().with::<M>(NAME),
             version: Some(M::VERSION),
             call: Arc::new(call),
+            requests: Some(Arc::new(requests)),
             kind: ReleaseKind::Ordinary,
             has_ballast: false,
         }

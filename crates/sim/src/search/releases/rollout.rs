@@ -25,7 +25,7 @@ use crate::{Case, CoveragePoint, FinalFaults, Latency, Plan, Process, SimServer,
 const SENDERS: usize = 3;
 
 /// How long a server may take to serve in a calm world, and a release to take effect.
-const PATIENCE: Duration = Duration::from_secs(30);
+pub(super) const PATIENCE: Duration = Duration::from_secs(30);
 
 type Condition<'a> = &'a (dyn Fn(&MachineStatus) -> bool + Sync);
 
