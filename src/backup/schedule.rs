@@ -56,6 +56,9 @@ impl BackupSchedule {
     }
 
     /// Sets how many of its backups a server keeps. It must be at least one.
+    ///
+    /// With seed discovery, a server also removes the backups of former members once they are older than `count` intervals, unless they
+    /// have history that its own newest backup is missing.
     pub fn keep(self, count: usize) -> Self {
         Self { kept: count, ..self }
     }
@@ -130,6 +133,11 @@ impl BackupSchedule {
             keep_unless_superseded(&previous.path, &file)?;
         }
         files.remove_all_but(self.kept, now);
+        // A replica that is replaced has a new id, so nothing else would remove the files of the old one.
+        if node.config().peer.has_seeds {
+            let retention = self.interval.saturating_mul(self.kept.try_into().unwrap_or(u32::MAX));
+            files.remove_of_former_members(&*node.members().await?, retention, &file, now);
+        }
         Ok(Attempt::Saved(file, facts))
     }
 }

@@ -1,10 +1,14 @@
 //! The files of scheduled backups. Their names have the form `quorate-SERVER-TIME.backup`.
 
+use std::cell::LazyCell;
+use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use super::{disk, timestamp};
+use super::superseding::Contents;
+use super::{disk, record, timestamp};
 
+use crate::peer::Ensemble;
 use crate::types::{ServerId, WallTime};
 
 /// The backups of one server in a directory. Other servers may use the same directory.
@@ -26,7 +30,9 @@ impl ScheduledFile {
     }
 
     fn remove(&self) {
+        // Several servers may remove the file of a former member.
         if let Err(error) = disk::split(&self.path).and_then(|(dir, name)| disk::directory(dir)?.remove(name))
+            && error.kind() != io::ErrorKind::NotFound
         {
             tracing::warn!("the old backup {} could not be removed: {error}", self.path.display());
         }
@@ -52,6 +58,28 @@ impl ScheduledFiles {
         let mut obsolete = self.own("backup", now);
         obsolete.truncate(obsolete.len().saturating_sub(kept));
         obsolete.iter().chain(&self.own("part", now)).for_each(ScheduledFile::remove);
+    }
+
+    /// Removes the files of servers that are not among the `members`, if they are older than `retention`. Keeps each backup that the
+    /// backup `newest` does not supersede, because it may belong to another ensemble, or precede a loss of data.
+    pub(super) fn remove_of_former_members(
+        &self,
+        members: &Ensemble,
+        retention: Duration,
+        newest: &Path,
+        now: WallTime,
+    ) {
+        let expired = |extension| {
+            let is_former = |server| server != self.server && members.member(server).is_none();
+            self.list(extension, now)
+                .into_iter()
+                .filter(move |file| is_former(file.server) && file.age(now) > retention)
+        };
+        expired("part").for_each(|file| file.remove());
+        let newest = LazyCell::new(|| record::open(newest).and_then(Contents::read));
+        expired("backup")
+            .filter(|old| newest.as_ref().is_ok_and(|new| new.supersedes_file(&old.path)))
+            .for_each(|old| old.remove());
     }
 
     fn own(&self, extension: &str, now: WallTime) -> Vec<ScheduledFile> {

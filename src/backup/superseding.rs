@@ -41,9 +41,12 @@ impl Contents {
         Ok(Self { facts: records.facts().clone(), lineage })
     }
 
-    fn supersedes(&self, old: &Self) -> bool {
-        let last = old.lineage.last();
-        self.facts.ensemble == old.facts.ensemble && last.is_some_and(|last| self.lineage.contains(last))
+    /// Returns whether `old` is an intact backup, and this one has all its history.
+    pub(super) fn supersedes_file(&self, old: &Path) -> bool {
+        let of_ensemble = record::open(old).ok().filter(|old| old.facts().ensemble == self.facts.ensemble);
+        of_ensemble
+            .and_then(|old| Self::read(old).ok()?.lineage.last())
+            .is_some_and(|last| self.lineage.contains(last))
     }
 
     /// Renames the file `old` to `old.before-TIME`, unless it is missing, empty or superseded by this backup. Returns the new name.
@@ -51,7 +54,7 @@ impl Contents {
         let to_error = BackupError::io(|| format!("keeping {}", old.display()));
         let is_empty = disk::read(old).and_then(|mut file| file.read(&mut [0])).map(|found| found == 0);
         if is_empty.unwrap_or_else(|error| error.kind() == io::ErrorKind::NotFound)
-            || record::open(old).and_then(Self::read).is_ok_and(|old| self.supersedes(&old))
+            || self.supersedes_file(old)
         {
             return Ok(None);
         }
