@@ -140,11 +140,11 @@ pub enum EnsembleProblem {
         /// The message of the panic.
         cause: String,
     },
-    /// Within the last minute, this server has found that its replies differ from those of the others.
+    /// Within the last minute, this server has found that its replies differ from those of the others. It is not reported while the
+    /// servers run different builds, because a new build may change its replies.
     #[error(
-        "the state machines {names:?} returned different replies on this server than on others. This is harmless while you roll out a \
-         build that only changes the text of a reply, and the servers compare their states to make sure. If it persists, sort any \
-         collections in the replies, and check that `apply` is deterministic"
+        "the state machines {names:?} returned different replies on this server than on others, so the servers are comparing their \
+         states. Sort any collections in the replies, and check that `apply` is deterministic"
     )]
     #[non_exhaustive]
     RepliesDiffer {
@@ -324,4 +324,12 @@ pub enum EnsembleProblem {
         /// The end of the validity, as in RFC 3339.
         date: String,
     },
+}
+
+impl EnsembleProblem {
+    /// Returns whether a correct rollout can cause this problem, and then ends it by itself. A replica may take minutes to restart, and
+    /// the `voters` setting changes on one replica after the other. Such a problem is a warning, and raises no critical alert.
+    pub(crate) const fn is_usual_in_rollout(&self) -> bool {
+        matches!(self, Self::TooFewReplicas { .. } | Self::VotersDiffer { .. })
+    }
 }

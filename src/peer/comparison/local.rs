@@ -32,6 +32,11 @@ pub(in crate::peer) struct LocalComparison {
     verified: Option<Zxid>,
     /// The machines whose replies last differed from the verdict, and when.
     other_replies: Option<(Vec<String>, Time)>,
+    /// The zxid after which different replies are a health problem, or `None` while a different build could explain them.
+    ///
+    /// A build may change its replies. The hashes then differ during its rollout, and also afterwards on each server that replays a log
+    /// which the previous build applied. So replies are judged only once a full round has aligned the hashes among servers of one build.
+    replies_aligned_at: Option<Zxid>,
     /// The zxid from which the machines differ without proof, and the widest scope that has shown that.
     suspect: Option<(Zxid, Scope)>,
     /// The machines that had a list in another order in the last full round.
@@ -138,6 +143,7 @@ impl LocalComparison {
     /// Drops all rounds, because this server's state was replaced.
     pub(in crate::peer) fn drop_rounds(&mut self) {
         self.open.clear();
+        self.replies_aligned_at = None;
     }
 
     pub(in crate::peer) fn handle_leader_lost(&mut self) {
@@ -192,7 +198,8 @@ impl LocalComparison {
         }
         let names: Vec<_> = own.other_replies(&verdict).map(str::to_owned).collect();
         let has_other_replies = !names.is_empty();
-        if has_other_replies {
+        self.replies_aligned_at.take_if(|_| core.has_other_builds());
+        if has_other_replies && self.replies_aligned_at.is_some_and(|aligned| zxid > aligned) {
             self.other_replies = Some((names, core.now.time));
         }
         let finding = own.compare(&verdict);
@@ -216,6 +223,10 @@ impl LocalComparison {
             // The states agree, so different replies were harmless.
             for machine in verdict.machines() {
                 core.state.machines.adopt_replies(&machine.name, zxid, machine.replies);
+            }
+            // A round that this server has answered meanwhile still has the earlier hash.
+            if !core.has_other_builds() {
+                self.replies_aligned_at.get_or_insert(core.state.applied);
             }
         }
     }
