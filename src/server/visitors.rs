@@ -21,7 +21,7 @@ use crate::node::work::members::MemberWork;
 use crate::node::work::report::WorkReport;
 use crate::peer::Ensemble;
 use crate::remote::RemoteClients;
-use crate::remote::questions::{MemberReport, MemberState, PATIENCE, Question, answer};
+use crate::remote::questions::{MachineVersions, MemberReport, MemberState, PATIENCE, Question, answer};
 use crate::transport::links::frames::Stream;
 use crate::transport::links::visitors::Visit;
 use crate::transport::links::{Endpoint, Port, connect_in_turn};
@@ -144,6 +144,12 @@ impl Visitors {
 
     async fn state(&self) -> Result<MemberState, Failure> {
         let status = self.node.status().await?;
+        let machines = self.node.machines().await?.into_iter().filter(|machine| !machine.is_removed);
+        let machines = machines.map(|it| MachineVersions {
+            name: it.name,
+            in_effect: it.version,
+            newest: it.newest_version,
+        });
         Ok(MemberState {
             server: status.server,
             zone: self.zone.clone(),
@@ -151,6 +157,7 @@ impl Visitors {
             is_ready: self.node.is_ready().await?,
             problems: self.node.problems().await?.iter().map(ToString::to_string).collect(),
             sessions: self.node.host_state().work.sessions(),
+            machine_versions: Some(machines.collect()),
         })
     }
 
