@@ -11,6 +11,7 @@ tests:
       - {series: 'quorum_size{job="quorate"}', values: 3+0x3000}
       - {series: 'other_ensemble_servers{job="quorate"}', values: 0+0x3000}
       - {series: 'problems{job="quorate"}', values: 0+0x3000}
+      - {series: 'rollout_problems{job="quorate"}', values: 0+0x3000}
       - {series: 'configured_members_differ{job="quorate"}', values: 0+0x3000}
       - {series: 'looking_count{job="quorate"}', values: 1+0x3000}
       - {series: 'learner_lag{job="quorate",server="2"}', values: 20+0x3000}
@@ -34,7 +35,8 @@ tests:
       - {series: 'synced_followers{job="quorate"}', values: 1+0x3000}
       - {series: 'quorum_size{job="quorate"}', values: 3+0x3000}
       - {series: 'other_ensemble_servers{job="quorate"}', values: 1+0x3000}
-      - {series: 'problems{job="quorate"}', values: 1+0x3000}
+      - {series: 'problems{job="quorate"}', values: 2+0x3000}
+      - {series: 'rollout_problems{job="quorate"}', values: 1+0x3000}
       - {series: 'configured_members_differ{job="quorate"}', values: 1+0x3000}
       - {series: 'looking_count{job="quorate"}', values: 0+60x3000}
       - {series: 'learner_lag{job="quorate",server="2"}', values: 50000+0x3000}
@@ -56,6 +58,7 @@ tests:
           - {labels: '{alertname="QuorateVoterMissing"}', value: 1}
           - {labels: '{alertname="QuorateTwoEnsembles"}', value: 1}
           - {labels: '{alertname="QuorateOperatorNeeded"}', value: 1}
+          - {labels: '{alertname="QuorateRolloutUnfinished"}', value: 1}
           - {labels: '{alertname="QuorateMembersDiffer"}', value: 1}
           - {labels: '{alertname="QuorateElectionsRepeat"}', value: 1}
           - {labels: '{alertname="QuorateLearnerLags"}', value: 1}
@@ -112,6 +115,27 @@ tests:
           - {labels: '{pod="small and full"}', value: 1}
           - {labels: '{pod="large"}', value: 1}
           - {labels: '{pod="unknown size"}', value: 1}
+  - name: the problems of a slow rollout are a warning, but any further problem is critical, also on a server of the last release
+    interval: 1m
+    input_series:
+      - {series: 'up{job="quorate",pod="rollout"}', values: 1x30}
+      - {series: 'serving{job="quorate",pod="rollout"}', values: 1x30}
+      - {series: 'problems{job="quorate",pod="rollout"}', values: 2x30}
+      - {series: 'rollout_problems{job="quorate",pod="rollout"}', values: 2x30}
+      - {series: 'machines_waiting{job="quorate",pod="rollout"}', values: 1x30}
+      - {series: 'up{job="quorate",pod="diverged"}', values: 1x30}
+      - {series: 'problems{job="quorate",pod="diverged"}', values: 2x30}
+      - {series: 'rollout_problems{job="quorate",pod="diverged"}', values: 1x30}
+      - {series: 'up{job="quorate",pod="last release"}', values: 1x30}
+      - {series: 'problems{job="quorate",pod="last release"}', values: 1x30}
+    promql_expr_test:
+      - expr: count by (alertname, severity, pod) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{alertname="QuorateRolloutUnfinished",severity="warning",pod="rollout"}', value: 1}
+          - {labels: '{alertname="QuorateRolloutUnfinished",severity="warning",pod="diverged"}', value: 1}
+          - {labels: '{alertname="QuorateOperatorNeeded",severity="critical",pod="diverged"}', value: 1}
+          - {labels: '{alertname="QuorateOperatorNeeded",severity="critical",pod="last release"}', value: 1}
   - name: a learner that is being synchronised does not lag
     interval: 1m
     input_series:

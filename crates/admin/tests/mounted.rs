@@ -138,3 +138,37 @@ async fn calls_of_machines_are_counted() {
         assert!(metrics.lines().any(|shown| shown == line), "{line} is not in {metrics}");
     }
 }
+
+#[derive(Clone, Default, serde::Serialize, serde::Deserialize)]
+struct NextIdle;
+
+impl Machine for NextIdle {
+    const VERSION: u16 = 2;
+    const OLDEST_VERSION: u16 = 1;
+    type Command = ();
+    type Reply = ();
+    type Query = ();
+    type Answer = ();
+
+    fn apply(&mut self, (): (), _: &Context) {}
+
+    fn query(&self, (): ()) {}
+}
+
+#[tokio::test]
+async fn each_machine_has_its_version_in_effect_and_that_of_the_build() {
+    let (admin, name) = (AdminService::new(), r#"say "hi""#);
+    let server = builder(&admin, 1).machine::<NextIdle>(name).hold_machine(name).start().await.unwrap();
+    let versions = async || {
+        let metrics = admin.metrics().await.unwrap();
+        ["machine_version", "machine_newest_version"].map(|metric| {
+            let series = format!(r#"{metric}{{machine="say \"hi\""}} "#);
+            metrics.lines().find_map(|line| line.strip_prefix(&series)?.parse::<u16>().ok())
+        })
+    };
+    let machine = server.client().unwrap().machine::<NextIdle>(name);
+    machine.send(()).await.unwrap();
+    assert_eq!(versions().await, [Some(1), Some(2)]);
+    machine.upgrade().await.unwrap();
+    assert_eq!(versions().await, [Some(2), Some(2)]);
+}
