@@ -5,7 +5,7 @@
 //!
 //! In some worlds, each replica runs a *whole service* in a `ServiceHandle`, with shards, a job and requests. Every fifth
 //! seed adds [more work and a further step](setup::Extra), and two in five add [a consumer and a periodic job](supervised), a
-//! [registry], [rations], and [recipes that meet](combined).
+//! [registry], [rations], and [recipes that meet](combined). With every seventh seed, the replicas save scheduled backups.
 //!
 //! On request, a world has [remote workers](workers) instead, which must keep their locks.
 

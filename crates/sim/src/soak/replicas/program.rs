@@ -13,6 +13,7 @@ use futures::channel::mpsc::UnboundedReceiver;
 use futures::future::{Either, join, ready, select};
 use futures::{FutureExt as _, StreamExt as _};
 
+use quorate::backup::BackupSchedule;
 use quorate::node::{Monitor, NodeConnector};
 use quorate::peer::{Input, Output, PeerEvent, Role, Status};
 use quorate::transport::tcp::Security;
@@ -86,6 +87,10 @@ impl Program {
         builder = drawn.of_server(self.index as u64).add_to(builder);
         if setup.is_web_service {
             builder = builder.machine::<Tally>(tally::NAME);
+        }
+        if self.service.world.seed().is_multiple_of(7) {
+            builder =
+                builder.backups(BackupSchedule::new("backups").interval(Duration::from_secs(5)).keep(2));
         }
         if setup.is_named {
             builder = builder.name(setup.domain);
