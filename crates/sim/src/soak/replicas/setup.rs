@@ -14,6 +14,9 @@ use crate::{Latency, StorageConfig, WorldConfig};
 /// The number of replicas in a large service.
 const FLEET: usize = 20;
 
+/// The domain of the second service.
+pub(super) const NEIGHBOUR: &str = "neighbour";
+
 /// The number of remote workers in a world that has any.
 const WORKERS: usize = 4;
 
@@ -106,7 +109,7 @@ impl WorldSetup {
                 has_random_clients: false,
                 ..Setup::draw(rng)
             };
-            services.push(Setup { domain: "neighbour", is_named, uses_tls, ..small });
+            services.push(Setup { domain: NEIGHBOUR, is_named, uses_tls, ..small });
             services.iter_mut().for_each(|service| service.uses_host_names &= rng.chance(1, 4));
         }
         let addresses = pick(rng, [Addresses::New, Addresses::Kept, Addresses::Reused]);

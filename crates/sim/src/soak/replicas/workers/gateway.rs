@@ -54,6 +54,9 @@ impl StreamNetwork for Gateway {
             target.set_ip(self.worker.balancer.choose().ok_or(io::ErrorKind::ConnectionRefused)?);
         }
         self.worker.note(|| format!("dials {target}"));
+        if self.worker.would_mistake(target.ip()) {
+            return Err(io::ErrorKind::ConnectionRefused.into());
+        }
         let network = Arc::clone(&self.network);
         let server = async move { network.connect(&target.to_string()).await };
         if dialled.ip() == PROXY_IP {

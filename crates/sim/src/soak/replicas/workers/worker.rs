@@ -1,5 +1,6 @@
 //! What the world knows about one worker: how it is connected, and which outages it has had.
 
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
@@ -7,6 +8,7 @@ use parking_lot::Mutex;
 use quorate::recipes::Loss;
 
 use super::super::service::Service;
+use super::super::setup::NEIGHBOUR;
 use super::balancer::Balancer;
 use super::link::Link;
 use super::outages::{Obstacle, Outages};
@@ -66,6 +68,14 @@ impl Worker {
             None
         };
         self.outages.lock().record(self.service.world.now(), obstacle);
+    }
+
+    /// Returns whether the worker would mistake the neighbour at `ip` for its own service. An address can pass to the neighbour between
+    /// a lookup and its dial, and a client without a session cannot tell two ensembles with the same credential apart.
+    pub(super) fn would_mistake(&self, ip: IpAddr) -> bool {
+        let world = &self.service.world;
+        !self.service.lock().holding_workers.contains(&self.lock.worker)
+            && world.inner().hosts.addresses_of(NEIGHBOUR, world.now()).contains(&ip)
     }
 
     pub(super) fn note(&self, event: impl FnOnce() -> String) {
