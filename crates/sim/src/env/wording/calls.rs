@@ -5,10 +5,9 @@ use quorate::types::{
     Condition, ExpectedVersion, Lifetime, Query, Read, ReadResult, Stat, Write, WriteResult,
 };
 
-use super::values::describe_value;
+use super::values::{VALUE_LEN, describe_value, shortened};
 
-/// How many characters of a value are shown, and how many items of a list.
-pub(super) const VALUE_LEN: usize = 80;
+/// How many items of a list are shown.
 const ITEMS: usize = 4;
 
 pub(crate) fn describe_request(request: &Request) -> String {
@@ -130,11 +129,4 @@ fn list(items: impl Iterator<Item = String>) -> String {
 fn text(data: Option<&[u8]>) -> String {
     let data = data.unwrap_or_default();
     format!("{:?}", shortened(&String::from_utf8_lossy(data.get(..VALUE_LEN * 5).unwrap_or(data))))
-}
-
-pub(crate) fn shortened(text: &str) -> String {
-    match text.char_indices().nth(VALUE_LEN) {
-        Some((end, _)) => format!("{}…", text.get(..end).unwrap_or(text)),
-        None => text.to_owned(),
-    }
 }

@@ -7,7 +7,8 @@ use std::fmt;
 use serde::de::{Deserialize, Deserializer, Error, IgnoredAny, MapAccess, SeqAccess, Visitor};
 use serde_json::Value;
 
-use super::calls::{VALUE_LEN, shortened};
+/// How many characters of a value are shown.
+pub(super) const VALUE_LEN: usize = 80;
 
 /// How deeply a value may be nested for its decoding to fit on any stack.
 const MAX_DEPTH: usize = 64;
@@ -29,6 +30,13 @@ pub(crate) fn describe_value(encoded: &[u8]) -> String {
             format!("(a deeply nested value of {} bytes)", encoded.len())
         }
         Err(_) => format!("(an invalid value of {} bytes)", encoded.len()),
+    }
+}
+
+pub(crate) fn shortened(text: &str) -> String {
+    match text.char_indices().nth(VALUE_LEN) {
+        Some((end, _)) => format!("{}…", text.get(..end).unwrap_or(text)),
+        None => text.to_owned(),
     }
 }
 

@@ -9,7 +9,7 @@ use quorate::types::{ServerId, Time, Zxid};
 use super::faults::Faults;
 use crate::env::report::hash_value;
 use crate::env::wording::DETAILS_SEPARATOR;
-use crate::env::wording::calls::shortened;
+use crate::env::wording::values::shortened;
 use crate::{Actor, Fault, TraceEvent};
 
 /// The content of a page, extracted from the events of a trace: messages, roles, disk writes and faults.

@@ -11,10 +11,8 @@ use quorate::machine::{Machine, Machines};
 use quorate::types::{ErrorCode, SeededRng};
 
 use super::NAME;
-use super::requests::{Requests, RequestsOf};
+use super::requests::{Draw, Requests, RequestsOf};
 use crate::{Failure, World};
-
-pub(super) type Draw<T> = Arc<dyn Fn(&mut SeededRng) -> T + Send + Sync>;
 
 /// One release of a program, for [`check_releases`](crate::check_releases): its machine, and what its clients send.
 #[derive(Clone)]

@@ -1,5 +1,7 @@
 //! The commands and queries of a user's release, without their types.
 
+use std::sync::Arc;
+
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 
@@ -8,7 +10,8 @@ use quorate::machine::Machine;
 use quorate::types::SeededRng;
 
 use super::NAME;
-use super::release::Draw;
+
+pub(super) type Draw<T> = Arc<dyn Fn(&mut SeededRng) -> T + Send + Sync>;
 
 /// A command or a query, which is sent when `result` is awaited.
 pub(super) struct Prepared {
