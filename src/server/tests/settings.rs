@@ -30,7 +30,8 @@ const WAYS: [(&str, Way); 6] = [
     ("seeds and config", |dir, config| alone(dir, &free_address()).config(config)),
     ("seeds, streams, open_storage and config", |dir, config| {
         let replica = alone(dir, "127.0.0.1:1").streams(no_streams()).secret([7; 32]).config(config);
-        replica.open_storage(|_, _| ready(Ok(MemoryStorage::with_lost_data())))
+        let storage = MemoryStorage::with_lost_data();
+        replica.open_storage(move |_, _| ready(Ok(storage.clone())))
     }),
     ("members, transport and storage", |dir, _| with_own_parts(Server::builder(dir).members(1, [(1, "")]))),
     ("config, transport and storage", |dir, config| with_own_parts(Server::builder(dir).config(config))),
@@ -85,7 +86,7 @@ impl Monitor for Turns {
     }
 }
 
-const SETTINGS: [(&str, Set, Arrives); 20] = [
+const SETTINGS: [(&str, Set, Arrives); 19] = [
     (
         "timing",
         |it| it.timing(Timing { session_max: LONG, ..Timing::default() }),
@@ -136,19 +137,6 @@ const SETTINGS: [(&str, Set, Arrives); 20] = [
     ),
     ("own_thread", |it| it.own_thread(true), |it| it.thread.is_some()),
     ("clients", |it| it.clients(free_address()), |it| it.accepting.is_some()),
-    (
-        "backups",
-        |it| {
-            let dir = it.dir.join("backups");
-            fs::create_dir_all(&dir).unwrap();
-            it.backups(BackupSchedule::new(dir))
-        },
-        |it| {
-            fs::read_dir(it.dir.join("backups"))
-                .unwrap()
-                .any(|file| crate::backup::check(file.unwrap().path()).is_ok())
-        },
-    ),
     ("monitor", |it| it.monitor(Arc::new(Turns)), |_| HAS_SEEN_TURN.swap(false, Ordering::Relaxed)),
 ];
 
@@ -158,12 +146,7 @@ async fn each_setting_of_the_builder_arrives_with_each_way_to_start() {
         let (dir, clock) = (Dir::new("settings"), Arc::new(SystemClock::new().unwrap()));
         let all = SETTINGS.iter().fold(builder(&dir.0, config()), |builder, (_, set, _)| set(builder));
         let server = all.clock(clock.clone(), [9; 32]).start().await.unwrap();
-        let first_backup = async {
-            while server.node().host_state().backups.lock().last == 0 {
-                tokio::time::sleep(Duration::from_millis(10)).await;
-            }
-        };
-        assert!(tokio::time::timeout(LONG, first_backup).await.is_ok(), "`backups` with {way}");
+        server.node().status().await.unwrap();
         for (setting, _, arrives) in SETTINGS {
             assert!(arrives(&server), "`{setting}` with {way}");
         }
@@ -176,10 +159,30 @@ async fn each_setting_of_the_builder_arrives_with_each_way_to_start() {
     }
 }
 
+/// A backup needs a server that is serving, which a single one with `waits_for_sync` never is.
+#[tokio::test]
+async fn backups_are_saved_with_each_way_to_start() {
+    for (way, builder) in WAYS {
+        let (dir, backups) = (Dir::new("scheduled"), tempfile::tempdir().unwrap());
+        let builder = builder(&dir.0, config()).may_found(true).backups(BackupSchedule::new(backups.path()));
+        let server = builder.start().await.unwrap();
+        let first_backup = async {
+            while server.node().host_state().backups.lock().last == 0 {
+                tokio::time::sleep(Duration::from_millis(10)).await;
+            }
+        };
+        assert!(tokio::time::timeout(LONG, first_backup).await.is_ok(), "{way}");
+        let file = fs::read_dir(backups.path()).unwrap().next().unwrap().unwrap();
+        assert!(crate::backup::check(file.path()).is_ok(), "{way}");
+        server.stop().await;
+    }
+}
+
 #[test]
 fn each_method_of_the_builder_is_in_a_table() {
-    // `clock` is checked above. The others leave nothing to look at in a running server, and are not tried with each way.
-    let elsewhere = ["clock", "end_previous_session", "waits_for_recovery", "open_clients", "client_tls"];
+    // `clock` and `backups` are checked above. The others leave nothing to look at in a running server, and are not tried with each way.
+    let elsewhere =
+        ["clock", "backups", "end_previous_session", "waits_for_recovery", "open_clients", "client_tls"];
     let known = [&SETTINGS.map(|it| it.0)[..], &pairs::SETTINGS.map(|it| it.0), &elsewhere].concat();
     for rest in include_str!("../builder.rs").split("\n    pub fn ").skip(1) {
         let method = rest.split(['(', '<']).next().unwrap();
