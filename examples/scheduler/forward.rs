@@ -13,6 +13,7 @@ use std::io;
 use std::time::Duration;
 
 use axum::body::{Body, Bytes};
+use axum::extract::OriginalUri;
 use axum::http::{HeaderValue, Request, StatusCode, header, request::Parts};
 use axum::response::{IntoResponse as _, Response};
 use futures::future::BoxFuture;
@@ -112,7 +113,8 @@ async fn forward(connect: Connect, owner: String, head: &Parts, body: &Bytes) ->
     };
     let mut request = Request::new(Body::from(body.clone()));
     *request.method_mut() = head.method.clone();
-    *request.uri_mut() = head.uri.clone();
+    // A nested router has removed its prefix from `head.uri`.
+    *request.uri_mut() = head.extensions.get().map_or(&head.uri, |OriginalUri(uri)| uri).clone();
     *request.headers_mut() = head.headers.clone();
     // These headers describe the caller's connection.
     for name in [header::CONNECTION, header::EXPECT, header::TRANSFER_ENCODING] {

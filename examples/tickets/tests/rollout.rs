@@ -21,7 +21,9 @@ struct Ledger {
 
 async fn replica(ip: String, signal: Arc<Notify>) -> Result<(), BoxError> {
     let handle = ServiceHandle::new().with_drain(Duration::from_secs(1), Duration::from_secs(5));
-    tokio::spawn(axum::serve(net::listen(80)?, service::routes(&handle, CONNECT)).into_future());
+    // A forwarded request must keep the prefix.
+    let routes = axum::Router::new().nest("/v2", service::routes(&handle, CONNECT));
+    tokio::spawn(axum::serve(net::listen(80)?, routes).into_future());
     Ok(handle
         .run(builder(&ip), signal.notified(), |session| service::set_up(session, format!("{ip}:80")))
         .await?)
@@ -31,7 +33,7 @@ async fn replica(ip: String, signal: Arc<Notify>) -> Result<(), BoxError> {
 async fn call(host: &'static str, ledger: Shared<Ledger>) -> Result<(), BoxError> {
     while !ledger.lock().unwrap().is_closed {
         if ledger.lock().unwrap().draining != Some(host) {
-            let ticket = post(format!("{host}:80"), "/tickets").await?.trim().parse()?;
+            let ticket = post(format!("{host}:80"), "/v2/tickets").await?.trim().parse()?;
             ledger.lock().unwrap().tickets.push(ticket);
         }
         sleep(Duration::from_millis(50)).await;
