@@ -3,7 +3,7 @@
 //! A subscriber receives the messages in order, from when it subscribed. To resume after a restart, use `feed.rs` instead.
 
 use bytes::Bytes;
-use futures::{Stream, TryStreamExt as _, future::ready};
+use futures::{Stream, StreamExt as _, TryStreamExt as _, future::ready, stream};
 use quorate::client::{Client, ClientError, SubtreeItem};
 
 #[derive(PartialEq, Debug)]
@@ -21,9 +21,11 @@ pub async fn publish(client: &Client, topic: &str, message: &[u8]) -> Result<(),
 }
 
 /// Returns the events of a topic. The stream fetches messages only while it is polled, so a slow subscriber builds up no backlog in
-/// memory. It ends with an error when the session expires.
+/// memory. It ends with an error as soon as the session may have expired, because a partitioned replica would stay silent.
 pub fn subscribe(client: &Client, topic: &str) -> impl Stream<Item = Result<Event, ClientError>> + use<> {
-    client.subtree(topic).try_filter_map(|item| {
+    let (events, client) = (client.subtree(topic), client.clone());
+    let events = events.take_until(Box::pin(async move { client.session_lost().await }));
+    events.chain(stream::iter([Err(ClientError::SessionExpired)])).try_filter_map(|item| {
         ready(Ok(match item {
             SubtreeItem::Nodes(_) => Some(Event::Subscribed),
             SubtreeItem::Changed(change) => change.data.map(Event::Message),

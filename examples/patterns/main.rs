@@ -7,13 +7,14 @@ mod broadcast;
 mod daily;
 mod feed;
 mod rate_limit;
+mod unique;
 
 use std::time::Duration;
 
 use futures::TryStreamExt as _;
 use futures::future::try_join_all;
 use quorate::machine::Machines;
-use quorate::recipes::RecipeError;
+use quorate::recipes::{Queue, RecipeError};
 use quorate::service::BoxError;
 use quorate::{Client, LocalEnsemble};
 
@@ -22,6 +23,7 @@ use broadcast::{Event, publish, subscribe};
 use daily::{DAY, daily_at};
 use feed::{Feed, next_page};
 use rate_limit::{Acquire, RateLimit};
+use unique::{add_once, begin};
 
 #[tokio::main]
 async fn main() -> Result<(), BoxError> {
@@ -37,12 +39,19 @@ async fn main() -> Result<(), BoxError> {
     let first = ann.machine::<Feed>("feed").send("one".into()).await?;
     ann.machine::<Feed>("feed").send("two".into()).await?;
     let page = next_page(&bob.machine("feed"), first).await?;
-    println!("feed: resumed with {:?}, and missed {}", page.messages, page.missed);
+    println!("feed: resumed with {:?}; missed any: {}", page.messages, page.missed);
 
     let limits = Batcher::<RateLimit>::spawn(ann.machine("limits"));
     let requests = (0..100).map(|_| limits.send(Acquire { key: "ann".into(), per_minute: 10 }));
     let allowed = try_join_all(requests).await?.into_iter().filter(|is_allowed| *is_allowed).count();
     println!("rate limit, in batches: {allowed} of 100 requests were allowed");
+
+    let pages = Queue::new(&ann, "/reindex")?;
+    try_join_all((0..3).map(|_| add_once(&ann, &pages, "page-7"))).await?;
+    println!("unique items: three additions left {} item", pages.len().await?);
+    let item = pages.consumer().take().await?;
+    println!("unique items: working on {}", begin(&item).await?);
+    item.done().await?;
 
     run_daily(&ann).await
 }

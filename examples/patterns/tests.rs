@@ -5,6 +5,7 @@ mod broadcast;
 mod daily;
 mod feed;
 mod rate_limit;
+mod unique;
 
 use std::future::pending;
 use std::time::Duration;
@@ -13,7 +14,7 @@ use futures::future::{try_join, try_join_all};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use quorate::machine::{Context, Machine as _};
 use quorate::peer::Limits;
-use quorate::recipes::{RecipeError, Run};
+use quorate::recipes::{Queue, RecipeError, Run};
 use quorate::service::BoxError;
 use quorate::{Client, Server, SessionId, WallTime, Zxid};
 use quorate_sim::{World, WorldConfig, simulate_with};
@@ -24,6 +25,7 @@ use broadcast::{Event, publish, subscribe};
 use daily::{DAY, daily_at};
 use feed::{Feed, KEPT, next_page};
 use rate_limit::{Acquire, RateLimit};
+use unique::{add_once, begin};
 
 const SECRET: [u8; 32] = [7; 32];
 const REMEMBERED_CHANGES: usize = 200;
@@ -104,29 +106,94 @@ fn subscriber_of_a_feed_resumes_in_a_new_session_without_a_loss() {
             Ok::<_, BoxError>(())
         };
         let subscribing = async {
-            let mut received = Vec::new();
+            let (mut received, mut after) = (Vec::new(), 0);
             while received.len() < 100 {
-                let page = next_page(&connect().await?.machine("feed"), received.len() as u64).await?;
-                assert_eq!(page.missed, 0);
-                received.extend(page.messages);
+                let page = next_page(&connect().await?.machine("feed"), after).await?;
+                assert!(!page.missed);
+                after = page.end;
+                received.extend(page.messages.into_iter().map(|(_, message)| message));
                 sleep(Duration::from_millis(200)).await;
             }
             Ok(received)
         };
         let ((), received) = try_join(publishing, subscribing).await?;
-        assert_eq!(received, Vec::from_iter((1..=100).map(|number| (number, number.to_string()))));
+        assert_eq!(received, Vec::from_iter((1..=100).map(|number| number.to_string())));
         Ok(())
     });
 }
 
 #[test]
-fn slow_subscriber_of_a_feed_learns_how_many_messages_it_missed() {
+fn slow_subscriber_of_a_feed_learns_that_it_missed_messages() {
     with_failover(|| async {
         sleep(KILL_AFTER).await;
         let feed = connect().await?.machine::<Feed>("feed");
-        try_join_all((0..KEPT + 30).map(|_| feed.send("news".into()).into_future())).await?;
-        let page = next_page(&feed, 10).await?;
-        assert_eq!((page.missed, page.messages[0].0), (20, 31));
+        let numbers = try_join_all((0..KEPT + 30).map(|_| feed.send("news".into()).into_future())).await?;
+        for (index, missed) in [(10, true), (28, true), (29, false)] {
+            let page = next_page(&feed, numbers[index]).await?;
+            assert_eq!((page.missed, page.messages[0].0), (missed, numbers[30]));
+        }
+        Ok(())
+    });
+}
+
+#[test]
+fn subscriber_of_a_feed_learns_that_a_restore_has_undone_its_last_messages() {
+    let publish = |feed: &mut Feed, epoch: u64, counters: std::ops::Range<u64>| {
+        let at = |counter| {
+            Context::new(
+                Zxid::from_u64(epoch << 32 | counter),
+                SessionId::from_u64(1),
+                WallTime::from_millis(0),
+            )
+        };
+        counters.map(|counter| feed.apply(format!("epoch {epoch}"), &at(counter))).max().unwrap()
+    };
+    let mut original = Feed::default();
+    let saved = publish(&mut original, 1, 1..5);
+    let mut restored = original.clone();
+    let lost = publish(&mut original, 1, 5..9);
+    assert!(restored.query(lost).missed);
+
+    publish(&mut restored, 2, 1..20);
+    for (after, missed) in [(lost, true), (saved, false)] {
+        let page = restored.query(after);
+        assert_eq!((page.missed, page.messages.len()), (missed, 19));
+    }
+}
+
+#[test]
+fn subscription_ends_when_its_client_is_partitioned() {
+    simulate_with(0..1, &WorldConfig::without_servers(), async |world: World| {
+        for name in ["app-0.app", "app-1.app", "app-2.app"] {
+            world.host(name, |ip| serve(format!("{ip}:7100")));
+        }
+        world.sleep(Duration::from_secs(5)).await;
+        let subscriber = world.host("subscriber", |_| async {
+            let mut events = subscribe(&connect().await?, "/news");
+            assert_eq!(events.try_next().await?, Some(Event::Subscribed));
+            assert!(tokio::time::timeout(Duration::from_secs(10), events.try_next()).await?.is_err());
+            Ok::<_, BoxError>(())
+        });
+        world.sleep(Duration::from_secs(1)).await;
+        subscriber.isolate();
+        subscriber.exited().await;
+    });
+}
+
+#[test]
+fn additions_share_an_item_only_until_its_work_begins() {
+    with_failover(|| async {
+        let client = connect().await?;
+        let queue = Queue::new(&client, "/reindex")?;
+        try_join_all((0..3).map(|_| add_once(&client, &queue, "7"))).await?;
+        assert_eq!(queue.len().await?, 1);
+
+        let item = queue.consumer().take().await?;
+        assert_eq!([begin(&item).await?, begin(&item).await?], ["7", "7"]);
+        sleep(KILL_AFTER).await;
+        add_once(&client, &queue, "7").await?;
+        item.done().await?;
+        assert_eq!(queue.len().await?, 1, "the addition during the work is lost");
         Ok(())
     });
 }
@@ -180,7 +247,9 @@ fn batched_commands_share_entries_and_are_applied_once() {
             stream::iter(0..COMMANDS).map(send).buffer_unordered(50).try_collect().await?;
 
         let mut applied = Vec::new();
-        while let page @ [_, ..] = &feed.query(applied.len() as u64).await?[..] {
+        while let page @ [_, ..] =
+            &feed.query(applied.last().map_or(0, |(number, _)| *number)).await?.messages[..]
+        {
             applied.extend_from_slice(page);
         }
         replies.sort();
@@ -198,7 +267,9 @@ fn every_caller_of_a_rejected_batch_receives_the_error() {
         let batcher = Batcher::<Feed>::spawn(connect().await?.machine("batched"));
         let (large, small) = tokio::join!(batcher.send("x".repeat(2 << 20)), batcher.send("small".into()));
         assert!(large.is_err() && small.is_err(), "{large:?} {small:?}");
-        assert_eq!(batcher.send("next".into()).await?, 1);
+        let number = batcher.send("next".into()).await?;
+        let feed = connect().await?.machine::<Batched<Feed>>("batched");
+        assert_eq!(feed.query(0).linearizable().await?.messages, [(number, "next".into())]);
         Ok(())
     });
 }
