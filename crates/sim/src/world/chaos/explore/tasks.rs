@@ -130,7 +130,7 @@ pub(in crate::world::chaos) fn is_in_recipe() -> bool {
 fn is_bookkeeping(call: &str) -> bool {
     // The user's fenced writes begin with a check of that node.
     let is_of_lock = call.contains("/_c_") && !call.starts_with("multi [check");
-    is_of_lock || call.contains(" /zookeeper")
+    is_of_lock || (call.contains(" /zookeeper") && !call.contains(" /zookeeper/machines/"))
 }
 
 #[derive(Debug)]
@@ -268,4 +268,15 @@ fn with_frame<T>(action: impl FnOnce(&mut Frame) -> T) -> Option<T> {
 /// Returns the position of the innermost future that is being polled.
 fn current() -> Option<Arc<Mutex<Position>>> {
     with_frame(|frame| Arc::clone(&frame.position))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn calls_to_a_machine_are_the_users_own() {
+        assert!(!is_bookkeeping("send /zookeeper/machines/stock Add(1)"));
+        assert!(is_bookkeeping("delete /zookeeper/turns/7"));
+    }
 }
