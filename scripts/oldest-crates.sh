@@ -24,4 +24,4 @@ done
 cargo generate-lockfile
 
 cargo test -p quorate --features http --lib --test library --test releases
-cargo check -p quorate-admin -p quorate-sim -p quorate-zookeeper --all-features
+cargo check -p quorate-admin -p quorate-sim -p quorate-tonic -p quorate-zookeeper --all-features

@@ -10,7 +10,7 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 
 root=$PWD
-crates=(quorate quorate-admin quorate-server quorate-sim quorate-sim-libc quorate-zookeeper)
+crates=(quorate quorate-admin quorate-server quorate-sim quorate-sim-libc quorate-tonic quorate-zookeeper)
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 

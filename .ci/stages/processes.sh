@@ -99,7 +99,7 @@ stage_processes() {
     system_tests remote_workers
 }
 
-# services as real processes: hosts that are busy or hang, rollouts behind a load balancer, renewals, a joint stop, and a host's own crypto provider
+# services as real processes: hosts that are busy or hang, rollouts behind a load balancer, renewals, a joint stop, a gRPC control plane, and a host's own crypto provider
 stage_services() {
     need_programs
     need_tool busy_service
@@ -114,5 +114,7 @@ stage_services() {
     need_debian_program ip iproute2
     system_tests guide_rollout
     system_tests guide_service
+    need_tool control_plane
+    system_tests control_plane
     step cargo test -p quorate --features http-no-provider,rustls/ring --locked --test provider
 }

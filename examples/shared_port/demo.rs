@@ -1,4 +1,4 @@
-//! What both examples do with their `serve` and their `streams`.
+//! Runs three replicas with the example's `serve` and `streams`.
 
 use std::error::Error;
 use std::{env, fs, process};

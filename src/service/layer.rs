@@ -40,8 +40,7 @@ impl<T: Send + Sync + 'static> ServiceHandle<T> {
     /// The layer never rejects a request itself, and stops tracking a connection once it has been upgraded. It is therefore safe to
     /// wrap the health checks and the route of [`Streams::over_http`](crate::transport::streams::Streams::over_http).
     ///
-    /// Do not wrap routes that stream endless responses, because every drain would then last for its whole `limit`. This includes a
-    /// streaming call that carries the quorum's traffic, for example over tonic.
+    /// Do not wrap routes whose endless responses continue after the signal, because every drain would then last for its whole `limit`.
     #[must_use]
     #[doc(alias("middleware", "connection_draining"))]
     pub fn drain_layer(&self) -> DrainLayer {

@@ -27,7 +27,7 @@ fn dependencies(package: &str, flags: &[&str]) -> String {
 #[test]
 fn only_the_feature_simulate_links_the_overrides_of_libc() {
     let links = |package, flags| dependencies(package, flags).contains("quorate-sim-libc");
-    for package in ["quorate", "quorate-admin", "quorate-server", "quorate-zookeeper"] {
+    for package in ["quorate", "quorate-admin", "quorate-server", "quorate-tonic", "quorate-zookeeper"] {
         assert!(!links(package, &["--all-features"]), "{package}");
     }
     assert!(!links("quorate-sim", &["--features", "axum"]));
