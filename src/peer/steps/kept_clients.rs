@@ -1,4 +1,4 @@
-//! Keeps the clients connected during the short time between two leaders, if the configuration asks for that.
+//! Keeps the clients connected during the short time between two leaders, unless the configuration turns that off.
 //!
 //! # The rules
 //!
