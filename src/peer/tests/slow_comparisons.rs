@@ -163,8 +163,8 @@ fn diverged_observers_do_not_become_a_quorum() {
 }
 
 #[test]
-fn healthy_observers_become_a_quorum_once_one_has_passed_or_they_give_up() {
-    for (task_times, wait) in [([3, 3, 3, 10, 20], 12), ([3, 3, 3, 100, 100], 60)] {
+fn healthy_observers_become_a_quorum_once_both_have_passed_or_they_give_up() {
+    for (task_times, wait) in [([3, 3, 3, 10, 20], 22), ([3, 3, 3, 100, 100], 60)] {
         let mut cluster = promote_starting_observers(with::<Good>, task_times);
         cluster.run_for(seconds(wait));
         assert_eq!(voters(&cluster, 3), list(&[3, 4, 5]));
