@@ -291,6 +291,8 @@ fn stopping_member_gets_its_grace_although_the_planner_has_just_died() {
         let first = Shards::new(&planner.client_with(patient), "/shards", COUNT).unwrap();
         planner.spawn(async move { first.serve("first", |_| pending()).await });
         world.sleep(Duration::from_secs(5)).await;
+        let third = Shards::new(&world.client(), "/shards", COUNT).unwrap();
+        world.spawn(async move { third.serve("third", |_| pending()).await });
 
         client.create("/saved", "").await.unwrap();
         let save = |shard: Shard| async move {
@@ -300,7 +302,27 @@ fn stopping_member_gets_its_grace_although_the_planner_has_just_died() {
         let second = Shards::new(&client, "/shards", COUNT).unwrap().grace(Duration::from_secs(1));
         let stop = world.sleep(Duration::from_secs(5)).map(|()| planner.kill());
         second.serve_until("second", stop, save).await.unwrap();
-        assert_eq!(client.children("/saved").await.unwrap().names.len(), COUNT as usize / 2);
+        assert!(client.children("/saved").await.unwrap().names.len() >= COUNT as usize / 3);
+    });
+}
+
+#[test]
+fn members_that_stop_together_do_not_wait_for_a_dead_planner() {
+    check(FEW_SEEDS, async |world: World| {
+        let owners = Owners::default();
+        let planner = start(&world, &owners, "a");
+        owners.settle(&world, &[10]).await;
+        let others = ["b", "c"].map(|address| start(&world, &owners, address));
+        owners.settle(&world, &[3, 3, 4]).await;
+
+        planner.process.kill();
+        let began = world.now();
+        let stop = async |member: Member| {
+            member.stop.send(()).unwrap();
+            member.ended.await.unwrap().unwrap();
+        };
+        future::join_all(others.map(stop)).await;
+        assert!(world.now().since(began) < TIMEOUT / 10);
     });
 }
 
