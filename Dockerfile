@@ -1,6 +1,6 @@
 # Builds the image from a clone: `docker build --tag quorate .`
 # A static program resolves names only with glibc 2.34 or later. Bookworm has 2.36.
-FROM docker.io/library/rust:1-bookworm AS build
+FROM docker.io/library/rust:1.100-bookworm AS build
 WORKDIR /source
 COPY . .
 RUN deploy/build.sh --program-only

@@ -63,7 +63,7 @@ struct Job {
 
 impl Job {
     async fn run(self) -> Result<u64, ClientError> {
-        let token = Some(self.take_lock().await?).filter(|_| self.fenced);
+        let token = self.fenced.then_some(self.take_lock().await?);
         let mut booked = 0;
         while booked < 5 && self.client.state() != SessionState::Expired {
             let Some(balance) = self.store.read(self.now(), self.name, token) else { break };

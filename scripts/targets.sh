@@ -14,7 +14,7 @@ need() { for program; do command -v "$program" >/dev/null || { echo "$program is
 
 wasm() {
     need node
-    CC_wasm32_unknown_unknown=false cargo build --locked -p quorate-examples --example three_peers --target wasm32-unknown-unknown
+    CC_wasm32_unknown_unknown=false cargo build --locked --ignore-rust-version -p quorate-examples --example three_peers --target wasm32-unknown-unknown
     node -e 'WebAssembly.instantiate(fs.readFileSync(process.argv[1])).then(({ instance }) => process.exit(instance.exports.main(0, 0)))' \
         "$CARGO_TARGET_DIR/wasm32-unknown-unknown/debug/examples/three_peers.wasm"
 }
@@ -22,7 +22,7 @@ wasm() {
 macos() {
     # Nothing is linked, so ring's C code need not be compiled.
     CC_aarch64_apple_darwin=true AR_aarch64_apple_darwin=true \
-        cargo check --locked --workspace --all-features --lib --bins --tests --examples --target aarch64-apple-darwin
+        cargo check --locked --ignore-rust-version --workspace --all-features --lib --bins --tests --examples --target aarch64-apple-darwin
 }
 
 windows() {
@@ -30,7 +30,7 @@ windows() {
     unshare --net true || exit 77
     local built=$CARGO_TARGET_DIR/x86_64-pc-windows-gnu/debug
     rm -f "$built"/deps/quorate-*.exe
-    local flags=(--locked -Zbuild-std --target x86_64-pc-windows-gnu --profile dev --features http,tokio)
+    local flags=(--locked --ignore-rust-version -Zbuild-std --target x86_64-pc-windows-gnu --profile dev --features http,tokio)
     cargo test "${flags[@]}" --no-run --lib
     cargo build "${flags[@]}" --example embedded_quorum --example custom_storage --example replicas
     export WINEPREFIX=$CARGO_TARGET_DIR/wine WINEDEBUG=-all
@@ -57,7 +57,8 @@ in_wine() {
 }
 
 [[ ${1:-} =~ ^(wasm|macos|windows)$ ]] || { echo "usage: $0 wasm|macos|windows" >&2; exit 2; }
-version=1.94.0
+# The newest that conda-forge has. It is older than `rust-version`, so every command ignores that.
+version=1.96.0
 compiler=$tools/cross-$version
 if [ ! -x "$compiler/bin/cargo" ]; then
     need micromamba

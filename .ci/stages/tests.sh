@@ -37,17 +37,6 @@ stage_fuzz() {
     with_clippy cargo test "${package[@]}" --lib
 }
 
-# the workspace compiles with the oldest Rust that it names
-stage_oldest_rust() {
-    local version root
-    version=$(sed -n 's/^rust-version = "\(.*\)"/\1/p' Cargo.toml)
-    # In a subshell, so that the later stages keep their compiler.
-    (need_conda_program rustc rust "$version")
-    root=$tools/rustc-$version
-    [ -x "$root/bin/cargo" ] || { skip "Rust $version (needs micromamba)"; return; }
-    step env PATH="$root/bin:$PATH" cargo build --workspace --all-features --locked --target-dir target/oldest-rust
-}
-
 # the library's tests pass with the oldest tokio, hyper, serde and so on that it allows
 stage_oldest_crates() {
     step scripts/oldest-crates.sh

@@ -29,7 +29,7 @@ impl<F: Fn(&Shard, u64) + Sync> App for Counter<F> {
     }
 
     async fn schedule(&self, term: Term, pause: &Config<u64>) {
-        for round in 1_u64.. {
+        for round in 1..=u64::MAX {
             let note = format!("round {round}, every {} ms", pause.get());
             // If the term has ended, this future is about to be dropped.
             drop(term.write(|multi| multi.put("/app/round", note)).await);

@@ -135,7 +135,7 @@ pub(crate) fn printable(name: &str) -> String {
 /// Formats a time in milliseconds since 1970. Returns the number itself if it is out of range.
 fn date(millis: i64, zone: &TimeZone) -> String {
     match Timestamp::from_millisecond(millis) {
-        Ok(time) => time.to_zoned(zone.clone()).strftime("%Y-%m-%d %H:%M:%S").to_string(),
+        Ok(time) => time.to_zoned_datetime(zone.clone()).strftime("%Y-%m-%d %H:%M:%S").to_string(),
         Err(_) => millis.to_string(),
     }
 }

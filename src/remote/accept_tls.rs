@@ -255,15 +255,22 @@ mod tests {
     #[tokio::test]
     async fn handshake_with_a_client_does_not_run_on_the_thread_of_its_caller() {
         let name = Arc::new(ThreadName::default());
-        let server = ServerConfig::builder().with_no_client_auth().with_cert_resolver(name.clone());
+        let server = ServerConfig::builder_with_provider(crypto_provider().unwrap())
+            .with_safe_default_protocol_versions()
+            .unwrap()
+            .with_no_client_auth()
+            .with_cert_resolver(name.clone());
         let tls = ClientTls {
             current: RwLock::new(CurrentCertificates { server: Arc::new(server), validity: None }),
             trusted: Arc::default(),
             suites: Vec::new(),
             threads: HandshakeThreads::start().unwrap(),
         };
-        let client =
-            ClientConfig::builder().with_root_certificates(RootCertStore::empty()).with_no_client_auth();
+        let client = ClientConfig::builder_with_provider(crypto_provider().unwrap())
+            .with_safe_default_protocol_versions()
+            .unwrap()
+            .with_root_certificates(RootCertStore::empty())
+            .with_no_client_auth();
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let stream = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
         let connect = TlsConnector::from(Arc::new(client)).connect("one.test".try_into().unwrap(), stream);

@@ -43,11 +43,17 @@ pub fn endpoint(dir: &Path, server: ServerId, address: SocketAddr) -> Result<End
     roots.add(fs::read(dir.join("authority.der"))?.into())?;
     let chain = vec![CertificateDer::from(fs::read(dir.join(format!("{server}.der")))?)];
     let key = PrivateKeyDer::try_from(fs::read(dir.join(format!("{server}.key")))?)?;
-    let verifier = WebPkiClientVerifier::builder(roots.clone().into()).build()?;
-    let accepting = rustls::ServerConfig::builder().with_client_cert_verifier(verifier);
+    #[expect(deprecated, reason = "ring has no post-quantum key exchange, but quorate uses it already")]
+    let ring = Arc::new(rustls::crypto::ring::default_provider());
+    let verifier = WebPkiClientVerifier::builder_with_provider(roots.clone().into(), ring.clone()).build()?;
+    let accepting = rustls::ServerConfig::builder_with_provider(ring.clone())
+        .with_safe_default_protocol_versions()?
+        .with_client_cert_verifier(verifier);
     let accepting = QuicServerConfig::try_from(accepting.with_single_cert(chain.clone(), key.clone_key())?)?;
-    let connecting =
-        rustls::ClientConfig::builder().with_root_certificates(roots).with_client_auth_cert(chain, key)?;
+    let connecting = rustls::ClientConfig::builder_with_provider(ring)
+        .with_safe_default_protocol_versions()?
+        .with_root_certificates(roots)
+        .with_client_auth_cert(chain, key)?;
 
     // A process that is killed closes no connection. By default, its peers would notice that only after 30 seconds.
     let mut timeouts = TransportConfig::default();

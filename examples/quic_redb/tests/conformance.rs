@@ -16,7 +16,7 @@ use quorate::transport::conformance::TestNetwork;
 use quorate::transport::{self, Transport};
 use quorate::types::{LeadershipId, LogEntry, LogOp, WriteBatch};
 use quorate::{Epoch, Server, ServerId, Zxid};
-use redb::{Database, StorageBackend};
+use redb::{BackendError, Database, StorageBackend};
 use tempfile::TempDir;
 use tokio::time::timeout;
 
@@ -73,31 +73,31 @@ struct Contents {
 }
 
 impl File {
-    fn change(&self, change: impl FnOnce(&mut Contents)) -> io::Result<()> {
+    fn change(&self, change: impl FnOnce(&mut Contents)) -> Result<(), BackendError> {
         let mut contents = self.0.lock();
-        (!contents.is_failing).then(|| change(&mut contents)).ok_or(io::ErrorKind::Other.into())
+        (!contents.is_failing).then(|| change(&mut contents)).ok_or(io::Error::other("the disk fails").into())
     }
 }
 
 impl StorageBackend for File {
-    fn len(&self) -> io::Result<u64> {
+    fn len(&self) -> Result<u64, BackendError> {
         Ok(self.0.lock().written.len() as u64)
     }
 
-    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
         out.copy_from_slice(&self.0.lock().written[offset as usize..][..out.len()]);
         Ok(())
     }
 
-    fn set_len(&self, len: u64) -> io::Result<()> {
+    fn set_len(&self, len: u64) -> Result<(), BackendError> {
         self.change(|file| file.written.resize(len as usize, 0))
     }
 
-    fn sync_data(&self) -> io::Result<()> {
+    fn sync_data(&self) -> Result<(), BackendError> {
         self.change(|file| file.synced = file.written.clone())
     }
 
-    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+    fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
         self.change(|file| file.written[offset as usize..][..data.len()].copy_from_slice(data))
     }
 }

@@ -119,7 +119,8 @@ pub(crate) fn move_away(config: &Path) -> ExitCode {
 /// fails.
 pub fn recover(options: &RecoverOptions) -> ExitCode {
     if !options.accept_loss {
-        report(describe_survivor(&options.config));
+        // The exit code must show that nothing was recovered.
+        let _described = report(describe_survivor(&options.config));
         return ExitCode::FAILURE;
     }
     let create = |Setup { plan, .. }: &Setup, new: &Directories| {

@@ -1,7 +1,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use quorate::storage::fs::{FileSystem as _, OsFileSystem};
+use quorate::storage::fs::OsFileSystem;
 use quorate::storage::{FileStorage, FileStorageOptions, IfEmpty, Storage, conformance};
 use quorate::{ClusterId, ServerId};
 use tempfile::TempDir;

@@ -39,7 +39,6 @@ pub struct ShellArgs {
 
 /// Runs the shell: the command in `args` if there is one, otherwise commands from the terminal or from a pipe. Blocks until it is done. The
 /// exit code is 0 if the last command succeeded, 1 if it failed or a line of a pipe was not understood, and 2 if the options are invalid.
-#[must_use]
 pub fn main(args: &ShellArgs) -> ExitCode {
     let options = match ShellOptions::parse(&args.words) {
         Ok(options) => options,

@@ -52,7 +52,7 @@ pub(super) fn print_data(out: &mut dyn Write, data: Option<&[u8]>) -> io::Result
 /// milliseconds.
 fn date(time: WallTime, zone: &TimeZone) -> String {
     match Timestamp::from_millisecond(time.as_millis()) {
-        Ok(time) => time.to_zoned(zone.clone()).strftime("%a %b %d %H:%M:%S %Z %Y").to_string(),
+        Ok(time) => time.to_zoned_datetime(zone.clone()).strftime("%a %b %d %H:%M:%S %Z %Y").to_string(),
         Err(_) => time.as_millis().to_string(),
     }
 }

@@ -257,7 +257,10 @@ async fn metric_shows_the_expiry_of_an_intermediate_authority() {
 async fn request_srvr(port: u16, ca: &Path, client_pem: Option<&Path>) -> Option<(Vec<u8>, String)> {
     let mut roots = RootCertStore::empty();
     roots.add(CertificateDer::from_pem_file(ca).unwrap()).unwrap();
-    let builder = ClientConfig::builder().with_root_certificates(roots);
+    let builder = ClientConfig::builder_with_provider(quorate::hooks::crypto_provider())
+        .with_safe_default_protocol_versions()
+        .unwrap()
+        .with_root_certificates(roots);
     let config = match client_pem {
         Some(client_pem) => {
             let chain = vec![CertificateDer::from_pem_file(client_pem).unwrap()];

@@ -431,6 +431,7 @@ fn abandoned_client_without_pending_calls_opens_no_session() {
 #[test]
 fn dropped_wait_for_a_connection_releases_its_waker() {
     struct Task;
+    #[expect(clippy::manual_noop_waker, reason = "the test counts the references")]
     impl Wake for Task {
         fn wake(self: Arc<Self>) {}
     }

@@ -208,7 +208,7 @@ fn each_value_comes_back_equal_or_is_refused_only_if_serde_cannot_read_it() {
     for seed in 0..5_000 {
         let mut draw = Draw::new(seed);
         let value = draw.any(4, false);
-        let expected = Some(&value).filter(|_| !draw.is_impossible);
+        let expected = (!draw.is_impossible).then_some(&value);
         let from_json = serde_json::to_string(&value).and_then(|json| serde_json::from_str::<Any>(&json));
         assert!(
             expected.is_some() || from_json.ok().as_ref() != Some(&value),

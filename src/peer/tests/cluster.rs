@@ -352,7 +352,7 @@ impl Cluster {
             let status = peer.status(self.clock());
             status.role == Role::Leading && status.serving
         };
-        self.peers.values().filter(serving).map(|peer| peer.status(self.clock()).server).last()
+        self.peers.values().rfind(serving).map(|peer| peer.status(self.clock()).server)
     }
 
     pub(super) fn peer(&self, server: ServerId) -> &Peer {

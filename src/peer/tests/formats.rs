@@ -70,7 +70,7 @@ fn history() -> Vec<Transaction> {
                 session,
                 time: WallTime::from_millis(1_000 + number as i64),
                 origin: None,
-                request: Some(request).filter(|_| !outside),
+                request: (!outside).then_some(request),
                 txn,
             }
         })

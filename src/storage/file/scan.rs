@@ -144,7 +144,7 @@ impl SegmentReader {
             let is_zero = found.iter().all(|byte| *byte == 0);
             anything |= !is_zero;
             if !is_zero {
-                for (word, index) in found.chunks_exact(ALIGN as usize).zip(0u64..) {
+                for (word, index) in found.as_chunks::<{ ALIGN as usize }>().0.iter().zip(0u64..) {
                     if !word.starts_with(&MARK.to_be_bytes()) {
                         continue;
                     }

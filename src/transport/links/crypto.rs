@@ -27,6 +27,7 @@ pub(crate) fn crypto_provider() -> Result<Arc<CryptoProvider>, &'static str> {
 
 /// Returns the provider that the host has installed, or else the one that the features of rustls name.
 #[cfg(not(feature = "tokio"))]
+#[allow(deprecated, reason = "no other function of rustls finds the provider of its features")]
 pub(crate) fn crypto_provider() -> Result<Arc<CryptoProvider>, &'static str> {
     // rustls panics if there is none, and offers no way to check first.
     std::panic::catch_unwind(|| Arc::clone(rustls::ClientConfig::builder().crypto_provider())).map_err(|_| {

@@ -355,9 +355,16 @@ mod tests {
     #[tokio::test]
     async fn handshake_with_a_peer_does_not_run_on_the_thread_of_its_caller() {
         let name = Arc::new(ThreadName::default());
-        let server = ServerConfig::builder().with_no_client_auth().with_cert_resolver(name.clone());
-        let client =
-            ClientConfig::builder().with_root_certificates(RootCertStore::empty()).with_no_client_auth();
+        let server = ServerConfig::builder_with_provider(crypto_provider().unwrap())
+            .with_safe_default_protocol_versions()
+            .unwrap()
+            .with_no_client_auth()
+            .with_cert_resolver(name.clone());
+        let client = ClientConfig::builder_with_provider(crypto_provider().unwrap())
+            .with_safe_default_protocol_versions()
+            .unwrap()
+            .with_root_certificates(RootCertStore::empty())
+            .with_no_client_auth();
         let tls = Tls::new(None, TlsMaterial::new(None, client, server)).on_threads().unwrap();
         let (near, far) = tokio::io::duplex(1 << 16);
         let (_, accepted) =

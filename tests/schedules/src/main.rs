@@ -6,8 +6,6 @@
 //!
 //! `docs/internals/testing.md` explains how to use it.
 
-#![expect(clippy::indexing_slicing, clippy::expect_used, reason = "a panic is reported as a failed schedule")]
-
 mod clients;
 mod disk;
 mod event;

@@ -63,8 +63,8 @@ pub(super) fn fingerprint_of_numbers(numbers: &[u32]) -> u128 {
     if numbers.len() * 4 > bytes.len() {
         return fingerprint(numbers);
     }
-    for (slot, number) in bytes.chunks_exact_mut(4).zip(numbers) {
-        slot.copy_from_slice(&number.to_le_bytes());
+    for (slot, number) in bytes.as_chunks_mut().0.iter_mut().zip(numbers) {
+        *slot = number.to_le_bytes();
     }
     let used = bytes.get(..numbers.len() * 4).unwrap_or_default();
     both_halves(used)

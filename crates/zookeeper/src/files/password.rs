@@ -11,9 +11,9 @@ pub(super) fn password_of(session: SessionId) -> Password {
     const MASK: u64 = (1 << 48) - 1;
     let mut state = (session.as_u64() ^ CONSTANT ^ MULTIPLIER) & MASK;
     let mut bytes = [0; 16];
-    for four in bytes.chunks_exact_mut(4) {
+    for four in bytes.as_chunks_mut().0 {
         state = state.wrapping_mul(MULTIPLIER).wrapping_add(0xb) & MASK;
-        four.copy_from_slice(&((state >> 16) as u32).to_le_bytes());
+        *four = ((state >> 16) as u32).to_le_bytes();
     }
     Password::new(bytes)
 }

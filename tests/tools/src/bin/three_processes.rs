@@ -5,7 +5,6 @@
 //! node, so a write that is executed twice leaves two nodes. At the end this process starts all three servers on their data,
 //! and compares their states.
 #![expect(clippy::disallowed_methods, reason = "this program measures real time")]
-#![expect(clippy::indexing_slicing, reason = "there are always three servers")]
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, BufRead as _, BufReader, Write as _};
 use std::process::{self, Child, Command, Stdio};

@@ -216,8 +216,10 @@ impl Setup {
             is_named: false,
             uses_tls: false,
             zones: pick(rng, [0, 0, 0, 2, 3]),
-            replace_after: Some(Duration::from_secs(pick(rng, [8, 20, 60])))
-                .filter(|_| !has_disks || rng.chance(7, 8)),
+            replace_after: {
+                let delay = Duration::from_secs(pick(rng, [8, 20, 60]));
+                (!has_disks || rng.chance(7, 8)).then_some(delay)
+            },
             forbids_second_founding: rng.chance(1, 3),
             probe_period: millis(pick(rng, [25, 100, 500])),
             session_timeout: Duration::from_secs(pick(rng, [2, 4, 10])),

@@ -74,7 +74,7 @@ fn client_config(
 ) -> Arc<ClientConfig> {
     let mut roots = RootCertStore::empty();
     roots.add(CertificateDer::from_pem_slice(authority.0.pem().as_bytes()).unwrap()).unwrap();
-    let builder = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
+    let builder = ClientConfig::builder_with_provider(quorate::hooks::crypto_provider())
         .with_protocol_versions(versions)
         .unwrap()
         .with_root_certificates(roots);
