@@ -153,13 +153,25 @@ impl Program {
         select(ended, work).await.factor_first().0
     }
 
-    async fn obey(&self, server: &Server, mut orders: UnboundedReceiver<Order>) -> Order {
+    async fn obey(&self, server: &Server, orders: UnboundedReceiver<Order>) -> Order {
+        let mut orders = pin!(orders.peekable());
         loop {
             match orders.next().await.unwrap_or(Order::Stop) {
-                Order::SetVoters(voters) => match server.set_voters(voters).await {
-                    Ok(()) => self.service.lock().voters = voters,
-                    Err(error) => self.service.violated("VotesMove", &format!("`set_voters` fails: {error}")),
-                },
+                Order::SetVoters(voters) => {
+                    // The call waits for a quorum, so the order to end must interrupt it.
+                    let must_end = pin!(async {
+                        if !matches!(orders.as_mut().peek().await, Some(Order::Stop | Order::Leave)) {
+                            pending::<()>().await;
+                        }
+                    });
+                    match select(pin!(server.set_voters(voters)), must_end).await {
+                        Either::Left((Ok(()), _)) => self.service.lock().voters = voters,
+                        Either::Left((Err(error), _)) => {
+                            self.service.violated("VotesMove", &format!("`set_voters` fails: {error}"));
+                        }
+                        Either::Right(_) => {}
+                    }
+                }
                 Order::FindWrites => {
                     if let Ok(client) = server.client() {
                         clients::find_writes(&self.service, self.index, &client).await
