@@ -234,13 +234,17 @@ async fn unless_spinning<T>(main: impl Future<Output = T>, executor: Executor) -
 }
 
 /// Parts of tokio's panic messages, each with its advice.
-const UNSUPPORTED: [(&str, &str); 2] = [
+const UNSUPPORTED: [(&str, &str); 3] = [
     (
         "IO is disabled",
         "a host has no real I/O. Use `quorate_sim::net` instead of `tokio::net`, and `shutdown_signal` instead of `tokio::signal`",
     ),
-    ("can call blocking only", "a host has one thread. Call the function without `block_in_place`"),
+    ("cannot call `block_in_place`", ONE_THREAD),
+    // Older versions of tokio say this instead.
+    ("can call blocking only", ONE_THREAD),
 ];
+
+const ONE_THREAD: &str = "a host has one thread. Call the function without `block_in_place`";
 
 /// Returns whether a host has failed only because it lacks threads or real I/O.
 pub(super) fn is_unsupported(failure: &Failure) -> bool {
