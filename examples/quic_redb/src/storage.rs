@@ -186,8 +186,8 @@ impl Store {
     }
 
     fn read_log(&self, after: Zxid, limit: usize) -> Result<Vec<LogEntry>> {
-        let stored =
-            self.database.begin_read()?.open_table(LOG)?.range((Excluded(after.as_u64()), Unbounded))?;
+        let table = self.database.begin_read()?.open_table(LOG)?;
+        let stored = table.range((Excluded(after.as_u64()), Unbounded))?;
         self.catalog.read_log(after, limit, stored.map(|entry| Ok(codec::decode_frame(entry?.1.value())?)))
     }
 
