@@ -20,8 +20,8 @@ wasm() {
 }
 
 macos() {
-    # Nothing is linked, so ring's C code need not be compiled.
-    CC_aarch64_apple_darwin=true AR_aarch64_apple_darwin=true \
+    # Nothing is linked, so the C code of ring and mimalloc need not be compiled.
+    CC_aarch64_apple_darwin=true CXX_aarch64_apple_darwin=true AR_aarch64_apple_darwin=true \
         cargo check --locked --ignore-rust-version --workspace --all-features --lib --bins --tests --examples --target aarch64-apple-darwin
 }
 
