@@ -18,8 +18,8 @@ use crate::server::{exercise, with_server};
 /// The greeting of a client that supports all versions.
 const GREETING: &[u8] = b"QRT-user\x00\x01\xff\xff";
 
-/// The length of the server's answer to the greeting.
-const ANSWER_LEN: usize = 11;
+/// The length of the server's answer to the greeting, which ends with its `data_len`.
+const ANSWER_LEN: usize = 15;
 
 /// Sends the frames to a server. It must send only what a client can decode, and must serve another client afterwards. Also decodes the
 /// frames as a client does.
