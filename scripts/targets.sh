@@ -2,7 +2,7 @@
 # Checks other targets than Linux, from Linux.
 #
 #   scripts/targets.sh wasm       runs three peers as WebAssembly, built without a C compiler; needs node
-#   scripts/targets.sh macos      type-checks the workspace
+#   scripts/targets.sh macos      type-checks the workspace, except for a benchmark that needs Linux
 #   scripts/targets.sh windows    runs the library's unit tests and three examples; needs Wine, MinGW, iproute2 and root
 #
 # The compiler and its standard libraries come from conda-forge. Exits with 77 if this machine lacks something.
@@ -22,7 +22,7 @@ wasm() {
 macos() {
     # Nothing is linked, so the C code of ring and mimalloc need not be compiled.
     CC_aarch64_apple_darwin=true CXX_aarch64_apple_darwin=true AR_aarch64_apple_darwin=true \
-        cargo check --locked --ignore-rust-version --workspace --all-features --lib --bins --tests --examples --target aarch64-apple-darwin
+        cargo check --locked --ignore-rust-version --workspace --exclude features-bench --all-features --lib --bins --tests --examples --target aarch64-apple-darwin
 }
 
 windows() {
