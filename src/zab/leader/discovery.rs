@@ -180,7 +180,7 @@ impl Leader {
         learner.check_for_older_image(core, from, tip, self.rounds.last());
         learner.trust.record_promise(ack.promise, self.rounds.last());
         learner.sync.record_history(ack.lineage);
-        learner.record_progress(core.now);
+        learner.record_epoch_answer(core);
         let counts = learner.counts_in(Tally::Joined);
         if let LeaderStage::Gathering { epoch } = self.stage {
             // This voter may have committed entries that this server lacks. A voter without weight is ignored like an

@@ -25,6 +25,7 @@ pub(super) struct LearnerLink {
     pub(super) forwarding: Forwarding,
     joined: Joined,
     knows: Knowledge,
+    promise_time: Duration,
     heard: Time,
     progress: Time,
     round: u64,
@@ -59,6 +60,7 @@ impl LearnerLink {
             forwarding: Forwarding::default(),
             joined: Joined { levels, disk, timeouts, accepted },
             knows: Knowledge { membership, commit: Zxid::ZERO, acknowledged: false },
+            promise_time: Duration::ZERO,
             heard: now,
             progress: now,
             round: 0,
@@ -193,6 +195,13 @@ impl LearnerLink {
         self.window.record_acked(zxid);
     }
 
+    /// Records that the learner has answered the epoch. A quick answer is recorded as immediate, because it extends no timeout.
+    pub(super) fn record_epoch_answer(&mut self, core: &Core) {
+        let took = core.now.since(self.progress);
+        self.promise_time = if took > core.config.sync_timeout / 4 { took } else { Duration::ZERO };
+        self.progress = core.now;
+    }
+
     pub(super) fn record_membership(&mut self, membership: Membership) {
         self.knows.membership = membership;
     }
@@ -231,6 +240,12 @@ impl LearnerLink {
 
     pub(super) const fn joined(&self) -> &Joined {
         &self.joined
+    }
+
+    /// Returns how long a learner that serves took to answer the last epoch, which predicts its time for the next one on this
+    /// link. The timeouts in its [`Join`] do not, because its disk may have been untried or faster then.
+    pub(super) const fn promise_time(&self) -> Duration {
+        if self.sync.serves() { self.promise_time } else { Duration::ZERO }
     }
 
     /// Returns the ensemble and the voters that the learner knows.

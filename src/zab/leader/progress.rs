@@ -202,7 +202,8 @@ impl Leader {
     /// connected.
     fn check_bid(&mut self, core: &Core) -> Result<(), StepDownReason> {
         let timeout = |learner: &LearnerLink| {
-            core.timeouts().max(learner.joined().timeouts).init + learner.link.transfer_time()
+            let reported = core.timeouts().max(learner.joined().timeouts).init;
+            reported.max(learner.promise_time().saturating_mul(4)) + learner.link.transfer_time()
         };
         let longest = self.learners.values().map(timeout).fold(core.timeouts().init, Duration::max);
         let usual = core.config.init_timeout;

@@ -44,6 +44,8 @@ pub(super) struct Server {
     pub(super) config: ZabConfig,
     pub(super) zab: Option<Zab>,
     pub(super) disk: Disk,
+    /// Replaces [`Net::disk_delay`] for this server.
+    pub(super) disk_delay: Option<Duration>,
     /// Writes in progress, and when each is durable.
     pub(super) writes: VecDeque<(Time, Ticket, LogOp)>,
     /// The pending results of reads and of saved snapshot chunks, each with its arrival time.
@@ -151,6 +153,7 @@ impl Net {
                 config,
                 zab: None,
                 disk: Disk::default(),
+                disk_delay: None,
                 writes: VecDeque::new(),
                 answers: VecDeque::new(),
                 receiving: None,

@@ -78,7 +78,7 @@ impl Net {
                         let durable = server.disk.tip();
                         assert!(zxid <= durable, "the commit point {zxid} is stored before its entry");
                     }
-                    let delay = self.disk_delay;
+                    let delay = server.disk_delay.unwrap_or(self.disk_delay);
                     let spread = 1 + delay.as_micros() as u64;
                     let mut done = now + delay + Duration::from_micros(self.rng.below(spread));
                     if let Some((last, ..)) = server.writes.back() {

@@ -125,3 +125,26 @@ fn dead_replica_need_not_be_replaced_while_no_leader_lasts_for_five_seconds() {
     };
     assert_eq!(story.run_under(1, KeptEvents::Nothing, restart_all).failure, None);
 }
+
+#[test]
+fn single_voter_is_joined_by_two_whose_disks_are_slow() {
+    for (list, sync_millis) in [(Listing::Seeds, 400), (Listing::Seeds, 900), (Listing::Members, 400)] {
+        let story = Story {
+            way: Way { list, parts: Parts::Usual },
+            servers: (1, 0),
+            has_machine: false,
+            operations: vec![Operation::FromOneToThree],
+            has_faults: false,
+            drawn: DrawnSettings::default(),
+        };
+        let slow_down_newcomers = async |site: &Site| loop {
+            site.world.sleep(Duration::from_millis(10)).await;
+            for number in site.running().into_iter().skip(1) {
+                let disk = site.with(number, |it| it.host.disk(&it.settings.dir)).unwrap();
+                disk.set_sync_delay(Duration::from_millis(sync_millis));
+            }
+        };
+        let failure = story.run_under(1, KeptEvents::Nothing, slow_down_newcomers).failure;
+        assert_eq!(failure, None, "{list:?}, syncs of {sync_millis} ms");
+    }
+}
