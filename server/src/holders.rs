@@ -99,8 +99,9 @@ fn text(contested: Contested, path: &str, found: &[Contender], zone: &TimeZone) 
     let names: Vec<_> = found.iter().map(|contender| printable(&contender.name)).collect();
     let width = names.iter().map(|name| name.chars().count()).max().unwrap_or_default().max("client".len());
     let mut text = format!("       {:<width$}  {:<19}  {:<12}  session\n", "client", "joined", "token");
+    let holders = json::holder_count(found);
     for (index, (contender, name)) in found.iter().zip(names).enumerate() {
-        let state = if index == 0 { holds } else { "waits" };
+        let state = if index < holders { holds } else { "waits" };
         // Writing to a string does not fail.
         let _ = writeln!(
             text,

@@ -40,7 +40,16 @@ pub fn acl(acl: &Acl) -> Value {
     entries.collect()
 }
 
-/// Formats the contenders of a lock or leader election: the current holder, then the waiting clients in order.
+/// Returns how many of the first contenders hold a lock: all readers before the first writer, or else one.
+pub fn holder_count(contenders: &[Contender]) -> usize {
+    // The second marker is kazoo's.
+    let is_reader =
+        |it: &&Contender| ["__READ__", "__rlock__"].iter().any(|marker| it.path.name().contains(marker));
+    contenders.iter().take_while(is_reader).count().max(1)
+}
+
+/// Formats the contenders of a lock or leader election in order: the first holder, the readers that share the lock with it, and
+/// the waiting clients.
 pub fn contenders(contenders: &[Contender]) -> Value {
     contenders_in(contenders, &BTreeMap::new())
 }
@@ -59,5 +68,7 @@ pub fn contenders_in(contenders: &[Contender], replicas: &BTreeMap<SessionId, St
         })
     };
     let mut all = contenders.iter().map(one);
-    json!({"holder": all.next(), "waiting": all.collect::<Vec<_>>()})
+    let holder = all.next();
+    let sharing: Vec<_> = all.by_ref().take(holder_count(contenders) - 1).collect();
+    json!({"holder": holder, "sharing": sharing, "waiting": all.collect::<Vec<_>>()})
 }

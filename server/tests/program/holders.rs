@@ -1,7 +1,7 @@
 use std::time::Duration;
 
 use quorate::Client;
-use quorate::recipes::Lock;
+use quorate::recipes::{Lock, RwLock};
 use quorate::remote::ConnectOptions;
 use serde_json::Value;
 use tokio::process::Command;
@@ -62,6 +62,29 @@ async fn holder_and_waiting_clients_are_shown_in_order() {
 
     guard.release().await.unwrap();
     assert!(waiting.await.is_ok());
+}
+
+#[tokio::test]
+async fn all_readers_before_the_first_writer_are_shown_as_holders() {
+    let dir = TempDir::new();
+    let mut server = TestServer::standalone(&dir, "");
+    server.run();
+    server.mode().await;
+    let address = format!("127.0.0.1:{}", server.client);
+    let (first, second) = (client(&address).await, client(&address).await);
+    let _ann = RwLock::new(&first, "/l").unwrap().named("ann").read().await.unwrap();
+    let _bob = RwLock::new(&second, "/l").unwrap().named("bob").read().await.unwrap();
+    for (node, name) in [("/l/a__rlock__", "cy"), ("/l/b-__WRIT__", "di"), ("/l/c-__READ__", "ed")] {
+        first.create(node, name).sequential().await.unwrap();
+    }
+
+    let text = run(&["lock", "/l", "--server", &address]).await;
+    let rows: Vec<_> = text.lines().skip(1).map(|line| line[..10].trim_end()).collect();
+    assert_eq!(rows, ["holds  ann", "holds  bob", "holds  cy", "waits  di", "waits  ed"]);
+    let page: Value = serde_json::from_str(&server.get("/api/contenders?path=/l").await.1).unwrap();
+    let names = |key: &str| page[key].as_array().unwrap().iter().map(|it| &it["name"]).collect::<Vec<_>>();
+    assert_eq!(page["holder"]["name"], "ann");
+    assert_eq!([names("sharing"), names("waiting")], [["bob", "cy"], ["di", "ed"]]);
 }
 
 #[tokio::test]
