@@ -188,8 +188,10 @@ impl Caller {
                 if number == 0 {
                     tokio::spawn(async move { shards.serve("10.0.0.1:80", |_| pending()).await });
                 }
-                while (0..size as u32).any(|shard| router.owner(shard).is_none()) {
-                    sleep(Duration::from_millis(50)).await;
+                for shard in 0..size as u32 {
+                    while router.owner(shard).is_none() {
+                        sleep(Duration::from_millis(50)).await;
+                    }
                 }
                 repeat!(black_box(router.owner_of(self.calls.to_be_bytes())));
             }
