@@ -198,7 +198,7 @@ impl LearnerLink {
     /// Records that the learner has answered the epoch. A quick answer is recorded as immediate, because it extends no timeout.
     pub(super) fn record_epoch_answer(&mut self, core: &Core) {
         let took = core.now.since(self.progress);
-        self.promise_time = if took > core.config.sync_timeout / 4 { took } else { Duration::ZERO };
+        self.promise_time = if took > core.config.sync_timeout / 8 { took } else { Duration::ZERO };
         self.progress = core.now;
     }
 

@@ -203,7 +203,7 @@ impl Leader {
     fn check_bid(&mut self, core: &Core) -> Result<(), StepDownReason> {
         let timeout = |learner: &LearnerLink| {
             let reported = core.timeouts().max(learner.joined().timeouts).init;
-            reported.max(learner.promise_time().saturating_mul(4)) + learner.link.transfer_time()
+            reported.max(learner.promise_time().saturating_mul(8)) + learner.link.transfer_time()
         };
         let longest = self.learners.values().map(timeout).fold(core.timeouts().init, Duration::max);
         let usual = core.config.init_timeout;
