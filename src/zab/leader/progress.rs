@@ -203,6 +203,7 @@ impl Leader {
     fn check_bid(&mut self, core: &Core) -> Result<(), StepDownReason> {
         let timeout = |learner: &LearnerLink| {
             let reported = core.timeouts().max(learner.joined().timeouts).init;
+            // Twice the wait in `has_quorum`, so that the leader abandons a membership change before it would step down.
             reported.max(learner.promise_time().saturating_mul(8)) + learner.link.transfer_time()
         };
         let longest = self.learners.values().map(timeout).fold(core.timeouts().init, Duration::max);
