@@ -198,6 +198,8 @@ def write_ensemble(ensemble, out):
         until(f"server {server.id} serves", server.mode)
         assert server.mode() == "leader", f"server {server.id} does not lead; try again"
 
+    for server in (stale, leader):
+        Path(server.data, "initialize").touch()
     start(stale, OFTEN)
     start(leader, NEVER)
     await_leader(stale)

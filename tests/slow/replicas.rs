@@ -71,7 +71,12 @@ async fn own_shards(client: &Client, name: &'static str) -> BTreeMap<u32, Zxid> 
 /// Writes the fixture of this release.
 async fn write(out: &Path) {
     let place = Place::new("new-replicas", "192.0.2");
-    let mut servers = start(&place, &[1, 2, 3]).await;
+    let voters = [1, 2, 3];
+    // A bootstrap needs an answer from every seed.
+    let start_voter = async |number| {
+        builder(&place, number).seeds(voters.map(|id| place.address(id))).start().await.unwrap()
+    };
+    let mut servers = join_all(voters.map(start_voter)).await;
     servers.extend(start(&place, &[4]).await);
     let observer = servers.last().unwrap();
     observer.node().until(|status| status.serving && status.members.members().count() == 4).await.unwrap();
