@@ -15,7 +15,6 @@ use crate::watch::Compacted;
 
 use super::super::Answer;
 use super::super::core::Core;
-use super::super::levels::MACHINES_LEVEL;
 use super::Clients;
 use super::watching::may_read;
 
@@ -126,7 +125,7 @@ impl Clients {
 
 /// Returns whether the node is that of a machine, or of one that was removed.
 fn is_machine(core: &Core, path: &str) -> bool {
-    core.state.feature_level >= MACHINES_LEVEL && name_in(path).is_some_and(|name| !name.contains('/'))
+    !core.config.machines.is_empty() && name_in(path).is_some_and(|name| !name.contains('/'))
 }
 
 /// Returns the operations of the transaction at `zxid` and its size in bytes, if it is still in memory.

@@ -80,11 +80,16 @@ impl ReplicatedState {
         self.tree.digest().wrapping_add(self.sessions.digest_without_answers()).wrapping_add(level)
     }
 
+    /// Returns whether a machine is in effect, or ever was.
+    pub(in crate::peer) fn has_had_machines(&self) -> bool {
+        !self.machines.is_empty() || self.tree.lookup(NODES).is_some()
+    }
+
     /// Returns what a routine round compares.
     pub(in crate::peer) fn summary(&self) -> Summary {
         let digest = Digest::new(self.digest());
         // The sessions keep the replies of a machine that was removed.
-        if self.machines.is_empty() && self.tree.lookup(NODES).is_none() {
+        if !self.has_had_machines() {
             return digest.into();
         }
         Summary::in_parts(digest, self.digest_without_replies(), self.machines.digests())

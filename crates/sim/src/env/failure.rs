@@ -2,7 +2,6 @@ use std::any::Any;
 
 use thiserror::Error;
 
-use quorate::peer::Status;
 use quorate::types::Time;
 
 use crate::env::wording::calls::shape_of;
@@ -18,16 +17,11 @@ pub(crate) const REPLAY_ADVICE: &str = "In a host, `select!` without `biased` an
 #[cfg(feature = "tokio-no-provider")]
 pub(crate) const IN_RUNTIME_ADVICE: &str = "Use a plain `#[test] fn`, and not `#[tokio::test]`";
 
-/// Returns the end of the message about a server whose state differs. Each server has audited the calls of its machines, which
-/// leaves only causes that change slowly.
-pub(crate) fn advice_for_machines(status: &Status) -> &'static str {
-    const LEVEL_OF_MACHINES: u16 = 4;
-    if status.feature_level < LEVEL_OF_MACHINES {
-        return "";
-    }
-    ". Likely cause: at this zxid or just before, a machine reads a clock or a global value, or a release has \
-     changed `apply` without a branch on the version. Take the time and the version from the `Context`"
-}
+/// The end of the message about a server whose state differs. Each server has audited the calls of its machines, which leaves only
+/// causes that change slowly.
+pub(crate) const MACHINES_ADVICE: &str = ". Likely cause, if there are state machines: at this zxid or just before, a machine reads a \
+    clock or a global value, or a release has changed `apply` without a branch on the version. Take the time and the version from \
+    the `Context`";
 
 /// Why a simulated world failed. A failed world stops; the same seed reproduces the failure.
 #[derive(Clone, PartialEq, Eq, Debug, Error)]

@@ -2,7 +2,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use quorate::types::{ServerId, Zxid};
 
-use crate::env::advice_for_machines;
+use crate::env::MACHINES_ADVICE;
 
 use super::{Cluster, Invariant, ServerEvent, ServerEventKind};
 
@@ -41,10 +41,8 @@ impl Invariant for ReplicaEquality {
             return Ok(());
         }
         Err(format!(
-            "at {} its state has the digest {:016x}, but that of S{first} had {digest:016x}{}",
-            status.applied,
-            status.digest,
-            advice_for_machines(status)
+            "at {} its state has the digest {:016x}, but that of S{first} had {digest:016x}{MACHINES_ADVICE}",
+            status.applied, status.digest
         ))
     }
 }

@@ -14,7 +14,7 @@ use super::checks::{EnsembleChecks, Run, Starting};
 use super::network::domain;
 use crate::checks::{Probe, ServerEvent};
 use crate::disk::SimDisk;
-use crate::env::advice_for_machines;
+use crate::env::MACHINES_ADVICE;
 use crate::world::world::WeakWorld;
 use crate::{Actor, Failure, World};
 
@@ -95,9 +95,8 @@ impl Watcher {
             return Err((
                 "ReplicaEquality",
                 format!(
-                    "at {}, {name} has another state than an earlier server{}",
-                    status.applied,
-                    advice_for_machines(status)
+                    "at {}, {name} has another state than an earlier server{MACHINES_ADVICE}",
+                    status.applied
                 ),
             ));
         }
