@@ -327,7 +327,7 @@ async fn worker_with_the_first_protocol_is_refused_and_the_log_says_how_to_upgra
         let ended = service.serve(stream, Vec::new(), |_| ()).await;
         assert!(matches!(ended, Err(ServeError::Refused(Refused::Version))), "{ended:?}");
     }
-    assert_eq!(log.warnings("upgrade through 0.1.9"), 1);
+    assert_eq!(log.warnings("upgrade through 0.2.0"), 1);
 }
 
 #[test]

@@ -87,7 +87,7 @@ async fn assert_continues(name: &str, count: u64) {
         await_logs(&servers).await;
         let is_settled = |status: &Status| status.serving && status.next_members.is_none();
         let status = servers.first().unwrap().node().until(is_settled).await.unwrap();
-        assert_eq!(status.feature_level, 5);
+        assert_eq!(status.feature_level, 7);
         let leader = servers.iter().position(|server| Some(server.node().server()) == status.leader);
         servers.remove(leader.unwrap()).stop().await;
         let mut expected = [IN_SNAPSHOT, IN_LOG].concat();

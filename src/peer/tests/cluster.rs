@@ -166,6 +166,14 @@ impl Cluster {
         self
     }
 
+    /// Lets the leader raise the feature level, so that this entry does not precede the first write of a test.
+    pub(super) fn with_raised_level(mut self) -> Self {
+        let client = self.connect(self.leader().unwrap());
+        let _may_be_throttled = self.ask(client, write(set("/", "")));
+        self.run_for(Duration::from_millis(50));
+        self
+    }
+
     pub(super) fn start_all(&mut self) {
         let servers: Vec<ServerId> = self.ensemble.members().map(|(server, _)| server).collect();
         for server in servers {

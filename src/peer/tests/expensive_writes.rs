@@ -71,7 +71,8 @@ fn reads_that_collect_many_names_are_expensive_also_in_a_multi() {
 
 #[test]
 fn high_limit_for_one_write_does_not_put_more_writes_in_flight() {
-    let mut cluster = Cluster::new(3).tuned(|config| config.limits.request_work = u64::MAX).run();
+    let mut cluster =
+        Cluster::new(3).tuned(|config| config.limits.request_work = u64::MAX).run().with_raised_level();
     let clients = [1, 2, 3].map(|server| cluster.connect(sid(server)));
     let leader = cluster.leader().unwrap();
     let before = cluster.status(leader).committed.counter();

@@ -140,7 +140,7 @@ fn node_of_a_machine_is_not_written_like_others() {
 }
 
 #[test]
-fn machine_and_its_feature_level_wait_until_all_members_have_it() {
+fn machine_waits_until_all_members_have_it() {
     let mut cluster = Cluster::new(3);
     cluster.releases.extend([2, 3].map(|number| (sid(number), with::<Sum> as fn(&mut PeerConfig))));
     let mut cluster = cluster.run();
@@ -149,11 +149,12 @@ fn machine_and_its_feature_level_wait_until_all_members_have_it() {
     for request in [command(&1), query(1)] {
         assert_eq!(cluster.ask(client, request), Err(ErrorCode::MachineNotReady.into()));
     }
-    assert_eq!(cluster.status(sid(3)).feature_level, 1, "the ensemble can still go back to the last release");
     cluster.stop(sid(1));
     cluster.releases.insert(sid(1), with::<Sum>);
     cluster.start(sid(1));
-    cluster.run_until("the level is raised", |c| c.status(sid(1)).feature_level == 4);
+    cluster.run_until("the machine is in effect", |c| {
+        c.peer(sid(1)).machines().iter().any(|it| it.version.is_some())
+    });
     assert_eq!(add(&mut cluster, client, 1), 1);
 }
 

@@ -3,13 +3,10 @@
 use std::time::Duration;
 
 use super::cluster::{Cluster, create, set, sid, write};
-use crate::peer::{PeerConfig, PeerEvent, Request};
+use crate::peer::Request;
 use crate::types::{
-    Acl, ClientId, Condition, Conditions, CreateMode, ErrorCode, ExpectedVersion, Lifetime, Ttl,
-    VersionRange, Write,
+    Acl, ClientId, Condition, Conditions, CreateMode, ErrorCode, ExpectedVersion, Lifetime, Ttl, Write,
 };
-
-const LAST_RELEASE: fn(&mut PeerConfig) = |config| config.levels = VersionRange::new(1, 6);
 
 fn cluster() -> Cluster {
     Cluster::new(3).tuned(|config| config.timing.container_grace = Duration::from_secs(1)).run()
@@ -43,10 +40,6 @@ fn outlasts_its_children(cluster: &mut Cluster, client: ClientId, path: &str) ->
     cluster.exists(client, path)
 }
 
-fn level(cluster: &Cluster) -> u16 {
-    cluster.status(cluster.leader().unwrap()).feature_level
-}
-
 #[test]
 fn container_becomes_persistent_only_if_something_is_stored_that_should_last() {
     let protect = Write::SetAcl { path: "/a".into(), acl: Acl::open(), expected: ExpectedVersion::Any };
@@ -76,39 +69,18 @@ fn container_becomes_persistent_only_if_something_is_stored_that_should_last() {
         let answer = cluster.ask(client, request.clone());
         assert!(answer.is_ok() || !lasts, "{request:?}: {answer:?}");
         assert_eq!(outlasts_its_children(&mut cluster, client, "/a"), lasts, "{data:?}, {request:?}");
-        assert_eq!(level(&cluster), if lasts { 7 } else { 1 }, "{data:?}, {request:?}");
     }
 }
 
 #[test]
-fn absent_member_of_the_last_release_keeps_the_level_down_until_it_is_upgraded() {
+fn value_lasts_although_the_leader_has_never_heard_of_a_member() {
     let mut cluster = cluster();
-    cluster.stop(sid(1));
-    cluster.releases.insert(sid(1), LAST_RELEASE);
+    for server in [1, 2, 3].map(sid) {
+        cluster.stop(server);
+    }
     cluster.start(sid(1));
-    cluster.await_serving();
-    cluster.stop(sid(1));
-    let store = |cluster: &mut Cluster| {
-        let client = cluster.connect(sid(2));
-        cluster.ask(client, write(Write::Multi(vec![container("/a", None), set("/a", "x")]))).unwrap();
-        (outlasts_its_children(cluster, client, "/a"), level(cluster))
-    };
-    assert_eq!(store(&mut cluster), (false, 1));
-    let warning = PeerEvent::ContainerNotRetained { path: "/a".parse().unwrap(), servers: vec![sid(1)] };
-    assert!(cluster.events.iter().any(|(_, event)| *event == warning));
-
-    cluster.releases.clear();
-    cluster.start(sid(1));
-    cluster.await_serving();
-    assert_eq!(store(&mut cluster), (true, 7));
-}
-
-#[test]
-fn failed_leader_does_not_keep_the_level_down() {
-    let mut cluster = cluster();
-    cluster.run_for(Duration::from_millis(100));
-    cluster.stop(sid(3));
-    cluster.run_for(Duration::from_secs(10));
+    cluster.start(sid(2));
+    cluster.await_serving_of(&[1, 2]);
     let client = cluster.connect(sid(1));
     cluster.ask(client, write(Write::Multi(vec![container("/a", None), set("/a", "x")]))).unwrap();
     assert!(outlasts_its_children(&mut cluster, client, "/a"));

@@ -151,7 +151,7 @@ fn scn_23_failover_work_does_not_grow_with_the_state() {
 
 #[test]
 fn scn_27_election_waits_for_the_write_in_flight() {
-    let mut cluster = Cluster::running(3);
+    let mut cluster = Cluster::running(3).with_raised_level();
     let leader = cluster.leader().unwrap();
     let follower = other_than([1, 2, 3], leader);
     let client = cluster.connect(leader);

@@ -39,8 +39,7 @@ impl<T: Clone + Serialize + DeserializeOwned + Send + Sync + 'static> Machine fo
     }
 }
 
-/// Returns the feature level that the value has needed.
-async fn comes_back<T>(name: &str, value: T) -> u16
+async fn assert_comes_back<T>(name: &str, value: T)
 where
     T: Clone + PartialEq + Debug + Serialize + DeserializeOwned + Send + Sync + 'static,
 {
@@ -62,7 +61,6 @@ where
         );
         assert_eq!(server.node().machines().await.unwrap()[0].commands, 0, "the command was replayed");
     }
-    servers[0].node().status().await.unwrap().feature_level
 }
 
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
@@ -95,8 +93,8 @@ fn values() -> Values {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn values_of_other_crates_come_back_and_the_last_release_could_read_them() {
-    assert_eq!(comes_back("plain", values()).await, 4);
+async fn values_of_other_crates_come_back() {
+    assert_comes_back("plain", values()).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -107,7 +105,7 @@ async fn they_also_come_back_below_a_tag_and_beside_a_null_in_an_option() {
         All { values: Values, null: Option<Value>, address: std::net::IpAddr },
     }
     let value = Tagged::All { values: values(), null: Some(Value::Null), address: [192, 0, 2, 1].into() };
-    assert_eq!(comes_back("extended", value).await, 5);
+    assert_comes_back("extended", value).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

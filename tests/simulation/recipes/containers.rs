@@ -118,11 +118,10 @@ fn idle_queue_keeps_its_nodes_and_double_barrier_leaves_none() {
         world.sleep(Duration::from_secs(10)).await;
         assert_eq!(client.children("/queue").await.unwrap().names.len(), 2);
         assert!(client.exists("/barrier").await.unwrap().is_none());
-        assert!(world.leader().await.status().unwrap().feature_level < 7, "0.1.9 can no longer run");
     });
 }
 
-/// 0.1.9 creates the node of a double barrier without data, so its first write makes that node persistent.
+/// The data of 0.1.9 has such nodes. The first write of the barrier makes that node persistent.
 #[test]
 fn double_barrier_can_be_used_again_at_a_container_without_data() {
     check_with(0..1, &short_lived_containers(), async |world: World| {

@@ -7,9 +7,6 @@ use quorate::types::{
     Acl, Change, ChangeKind, Lifetime, SessionId, Stat, Txn, WallTime, WriteResult, ZnodePath, Zxid,
 };
 
-/// The feature level from which a write can make a container persistent.
-const RETENTION_LEVEL: u16 = 7;
-
 /// The reference tree. It is as simple as possible, and keeps every version of every path. It shares no code with the
 /// tree of the servers, so that neither can hide the other's mistakes.
 #[derive(Default)]
@@ -24,8 +21,6 @@ pub(super) struct ReferenceTree {
     node_count: usize,
     /// The history of `node_count`: each zxid at which it changed, and the new value.
     populations: Vec<(Zxid, usize)>,
-    /// Whether the feature level has reached [`RETENTION_LEVEL`].
-    retains: bool,
 }
 
 struct Version {
@@ -197,7 +192,7 @@ impl ReferenceTree {
                     return Err(("StatRules", what));
                 }
                 if data.is_some() {
-                    self.check_lasting(path, &node)?;
+                    Self::check_lasting(path, &node)?;
                 }
                 node.data.clone_from(data);
                 node.stat.version = *version;
@@ -221,7 +216,7 @@ impl ReferenceTree {
                     let what = format!("{path} goes from ACL version {} to {version}", node.stat.aversion);
                     return Err(("StatRules", what));
                 }
-                self.check_lasting(path, &node)?;
+                Self::check_lasting(path, &node)?;
                 node.acl = acl.clone();
                 node.stat.aversion = *version;
                 let stat = node.stat;
@@ -244,11 +239,7 @@ impl ReferenceTree {
                     changes,
                 )
             }
-            Txn::FeatureLevel(level) => {
-                self.retains |= *level >= RETENTION_LEVEL;
-                Ok(WriteResult::Checked)
-            }
-            Txn::Check => Ok(WriteResult::Checked),
+            Txn::Check | Txn::FeatureLevel(_) => Ok(WriteResult::Checked),
             Txn::Multi(txns) => {
                 let results = txns.iter().map(|txn| self.apply(header, txn, changes));
                 results.collect::<Result<_, _>>().map(WriteResult::Multi)
@@ -291,18 +282,16 @@ impl ReferenceTree {
 
     fn retain(&mut self, header: &TxnHeader, path: &ZnodePath) -> Result<(), Violation> {
         let node = self.existing(path)?;
-        if !self.retains || node.lifetime != Lifetime::Container {
-            let what =
-                format!("{path} is made persistent, but is no container, or the feature level is too low");
-            return Err(("TreeRules", what));
+        if node.lifetime != Lifetime::Container {
+            return Err(("TreeRules", format!("{path} is made persistent, but is no container")));
         }
         self.put(path.as_str(), header.zxid, Some(ReferenceNode { lifetime: Lifetime::Persistent, ..node }));
         Ok(())
     }
 
-    /// Checks that nothing is stored in a container without data, unless the feature level leaves no choice.
-    fn check_lasting(&self, path: &ZnodePath, node: &ReferenceNode) -> Result<(), Violation> {
-        if self.retains && node.lifetime == Lifetime::Container && node.data.is_none() {
+    /// Checks that nothing is stored in a container without data.
+    fn check_lasting(path: &ZnodePath, node: &ReferenceNode) -> Result<(), Violation> {
+        if node.lifetime == Lifetime::Container && node.data.is_none() {
             return Err(("TreeRules", format!("{path} gets data or an ACL, but remains a container")));
         }
         Ok(())
