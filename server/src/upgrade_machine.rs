@@ -109,9 +109,7 @@ async fn upgrade(
 /// Checks that every member is running a build with this version.
 fn check_rollout(members: &[MemberReport], name: &str, version: u16) -> Result<(), UpgradeError> {
     let known: BTreeSet<_> = members.iter().flat_map(machines_of).map(|it| it.name.clone()).collect();
-    let has_reported =
-        |member: &MemberReport| member.state.as_ref().is_ok_and(|state| state.machine_versions.is_some());
-    if !known.contains(name) && members.iter().any(has_reported) {
+    if !known.contains(name) && members.iter().any(|member| member.state.is_ok()) {
         return Err(UpgradeError::UnknownMachine {
             name: name.to_owned(),
             known: known.into_iter().collect(),
@@ -121,11 +119,7 @@ fn check_rollout(members: &[MemberReport], name: &str, version: u16) -> Result<(
         let why = match (&member.state, machines_of(member).iter().find(|it| it.name == name)) {
             (_, Some(machine)) if machine.newest >= version => return None,
             (_, Some(machine)) => format!("supports only version {}", machine.newest),
-            (Ok(_), None) if has_reported(member) => "does not have this state machine".to_owned(),
-            (Ok(_), None) => {
-                "cannot report its versions, because it or the server that you named runs an older quorate"
-                    .to_owned()
-            }
+            (Ok(_), None) => "does not have this state machine".to_owned(),
             (Err(error), None) => format!("did not respond ({error})"),
         };
         Some(format!("server {} at {} {why}", member.server.number(), member.address))
@@ -139,5 +133,5 @@ fn check_rollout(members: &[MemberReport], name: &str, version: u16) -> Result<(
 }
 
 fn machines_of(member: &MemberReport) -> &[MachineVersions] {
-    member.state.as_ref().ok().and_then(|state| state.machine_versions.as_deref()).unwrap_or_default()
+    member.state.as_ref().map_or(&[], |state| &state.machine_versions)
 }

@@ -124,7 +124,7 @@ pub enum ServeError {
 pub enum Refused {
     /// There is no version of the protocol that both sides support.
     #[error(
-        "the client and the server have no protocol version in common; if one is older than the last release, {UPGRADE_ADVICE}"
+        "the client and the server have no protocol version in common; if one runs an older release, {UPGRADE_ADVICE}"
     )]
     Version,
     /// The server sent a refusal code that this client does not recognise.

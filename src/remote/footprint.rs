@@ -2,7 +2,7 @@
 //!
 //! The backlog can take longer to send than the client's lease lasts, and the client retries its unanswered requests anyway. A
 //! retried read is executed again, and would see the writes that the client sent after it. A client holds most such writes back, but
-//! not the commands of machines, and one of 0.1.9 holds none. So the reply to such a read must be sent, and so must the replies before
+//! not the commands of machines. So the reply to such a read must be sent, and so must the replies before
 //! it, because responses arrive in order.
 
 use std::collections::BTreeSet;

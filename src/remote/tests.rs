@@ -318,12 +318,12 @@ fn client_that_speaks_another_protocol_is_disconnected() {
 }
 
 #[tokio::test]
-async fn worker_with_the_first_protocol_is_refused_and_the_log_says_how_to_upgrade() {
+async fn worker_with_an_older_protocol_is_refused_and_the_log_says_how_to_upgrade() {
     let (log, ensemble) = (CapturedLog::start(), LocalEnsemble::start(1).unwrap());
     let service = RemoteClients::new(&ensemble.nodes()[0]);
     for _ in 0..2 {
         let (mut worker, stream) = tokio::io::duplex(64);
-        worker.write_all(b"QRT-user\x00\x01\x00\x01").await.unwrap();
+        worker.write_all(b"QRT-user\x00\x01\x00\x02").await.unwrap();
         let ended = service.serve(stream, Vec::new(), |_| ()).await;
         assert!(matches!(ended, Err(ServeError::Refused(Refused::Version))), "{ended:?}");
     }

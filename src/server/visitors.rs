@@ -157,7 +157,7 @@ impl Visitors {
             is_ready: self.node.is_ready().await?,
             problems: self.node.problems().await?.iter().map(ToString::to_string).collect(),
             sessions: self.node.host_state().work.sessions(),
-            machine_versions: Some(machines.collect()),
+            machine_versions: machines.collect(),
         })
     }
 

@@ -115,7 +115,7 @@ tests:
           - {labels: '{pod="small and full"}', value: 1}
           - {labels: '{pod="large"}', value: 1}
           - {labels: '{pod="unknown size"}', value: 1}
-  - name: the problems of a slow rollout are a warning, but any further problem is critical, also on a server of the last release
+  - name: the problems of a slow rollout are a warning, but any further problem is critical
     interval: 1m
     input_series:
       - {series: 'up{job="quorate",pod="rollout"}', values: 1x30}
@@ -126,8 +126,6 @@ tests:
       - {series: 'up{job="quorate",pod="diverged"}', values: 1x30}
       - {series: 'problems{job="quorate",pod="diverged"}', values: 2x30}
       - {series: 'rollout_problems{job="quorate",pod="diverged"}', values: 1x30}
-      - {series: 'up{job="quorate",pod="last release"}', values: 1x30}
-      - {series: 'problems{job="quorate",pod="last release"}', values: 1x30}
     promql_expr_test:
       - expr: count by (alertname, severity, pod) (ALERTS{alertstate="firing"})
         eval_time: 20m
@@ -135,7 +133,6 @@ tests:
           - {labels: '{alertname="QuorateRolloutUnfinished",severity="warning",pod="rollout"}', value: 1}
           - {labels: '{alertname="QuorateRolloutUnfinished",severity="warning",pod="diverged"}', value: 1}
           - {labels: '{alertname="QuorateOperatorNeeded",severity="critical",pod="diverged"}', value: 1}
-          - {labels: '{alertname="QuorateOperatorNeeded",severity="critical",pod="last release"}', value: 1}
   - name: a learner that is being synchronised does not lag
     interval: 1m
     input_series:

@@ -5,8 +5,8 @@
 //!
 //! | form | first bytes | for |
 //! |---|---|---|
-//! | plain | | nearly all values; every release with machines reads it |
-//! | [extended](extend) | `c1` | the others; the log and snapshots may have it from feature level 5 |
+//! | plain | | nearly all values |
+//! | [extended](extend) | `c1` | the others |
 //! | failure | `c1 c1` | a reply that has neither form; the reason follows as text |
 
 mod extend;
@@ -152,8 +152,8 @@ pub(super) fn failure(message: &str) -> Vec<u8> {
     [&[UNUSED, UNUSED], message.as_bytes()].concat()
 }
 
-/// Returns whether these bytes need feature level 5.
-pub(crate) fn is_extended(bytes: &[u8]) -> bool {
+/// Returns whether these bytes have the extended form.
+pub(super) fn is_extended(bytes: &[u8]) -> bool {
     bytes.first() == Some(&UNUSED)
 }
 

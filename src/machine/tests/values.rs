@@ -183,7 +183,7 @@ impl Machine for Holder {
 
 /// Returns the machines as a snapshot restores them, or `None` if they cannot be saved.
 fn restored(installed: &mut Installed, program: &Machines) -> Option<Installed> {
-    let encoding = Encoding { for_snapshot: true, may_extend: true };
+    let encoding = Encoding { for_snapshot: true };
     let TaskResult::Cloned(next, _) =
         installed.freeze(Zxid::ZERO, encoding, &mut Default::default()).unwrap().run().result
     else {

@@ -1,6 +1,6 @@
 //! Keeps out the servers that are too old to understand this server's messages.
 //!
-//! The feature level of the ensemble cannot do that, because it rises only for stored data. Votes carry no level, so an old server
+//! The feature level of the ensemble cannot do that, because it rises only at the first write. Votes carry no level, so an old server
 //! is recognised by its `Join`, or by its `Supports` if it leads. Its votes are then ignored, or it would be elected again.
 
 use std::collections::BTreeSet;
@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use crate::types::{ServerId, UPGRADE_ADVICE};
 use crate::zab::{Body, JoinRefusal, ZabMessage};
 
-use super::super::levels::LAST_RELEASE_LEVEL;
+use super::super::levels::required_level;
 use super::super::{Message, Output, Peer, PeerEvent};
 
 /// The servers that were recognised as too old, until they restart.
@@ -32,7 +32,8 @@ impl Peer {
             {
                 // The refusal stops that server. A prospective leader sends none, because the old servers may be the only quorum.
                 if self.serving.leader.is_some() {
-                    let refusal = ZabMessage::refusal(*link, JoinRefusal::FeatureLevel(LAST_RELEASE_LEVEL));
+                    let level = required_level(&self.core.config);
+                    let refusal = ZabMessage::refusal(*link, JoinRefusal::FeatureLevel(level));
                     self.core.emit(Output::Send {
                         to: from,
                         lane: refusal.lane(),
@@ -59,7 +60,7 @@ impl Peer {
     }
 
     fn is_too_old(&self, level: u16) -> bool {
-        level < LAST_RELEASE_LEVEL.min(self.core.config.levels.highest)
+        level < required_level(&self.core.config)
     }
 
     fn record_old_server(&mut self, server: ServerId) {

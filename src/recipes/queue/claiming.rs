@@ -21,7 +21,7 @@ pub(super) enum Outcome {
     Delivered(oneshot::Sender<Infallible>),
     /// Another consumer holds the item.
     Collided(Request),
-    /// The servers have refused a claim with spare items: none was free, or a server runs 0.1.9. A plain claim will show other causes.
+    /// The servers have refused a claim with spare items, usually because none was free. A plain claim will show other causes.
     SparesRefused(Request),
     /// The item is not due by the ensemble's clock.
     Early(Request),

@@ -2,7 +2,7 @@
 //!
 //! A claim disappears in the same way whether its consumer has released it or has crashed. So a consumer counts its attempt in a node
 //! beside `entries`, and deletes that node whenever it releases the item. A count that is left over shows a crash. Consumers of kazoo
-//! and of 0.1.9 count nothing, so they never delay an item.
+//! count nothing, so they never delay an item.
 //!
 //! Counting costs two writes, so a consumer only does it for an item that may have been attempted before.
 

@@ -110,7 +110,7 @@ impl Semaphore {
             let multi =
                 take.with_condition(Condition::OrElse).create(waiter, name, CreateMode::EPHEMERAL_SEQUENTIAL);
             match Place::created_by(client, multi).await {
-                // Parents are missing, the disks are full, or a server runs 0.1.9.
+                // Parents are missing, or the disks are full.
                 Err(ClientError::Refused(_)) => {}
                 place => return Ok(place?),
             }
@@ -158,7 +158,7 @@ impl Semaphore {
         let Some(multi) = self.with_free_lease(client.multi()).await? else { return Ok(None) };
         match Place::created_by(client, multi).await {
             Err(error) if error.is(ErrorCode::NotEmpty) => return Ok(None),
-            // Parents are missing, or a server runs 0.1.9.
+            // Parents are missing.
             Err(ClientError::Refused(_)) => {}
             place => return Ok(Some(place?)),
         }

@@ -126,7 +126,7 @@ async fn resolve(endpoint: Arc<Endpoint>, name: Target) -> Input {
 async fn call(endpoint: Arc<Endpoint>, target: Target, question: Box<Report>) -> Input {
     let answer = match endpoint.call(&target.address, &question.encode().unwrap_or_default()).await {
         Ok(answer) => Report::decode(&answer).ok_or_else(|| Failure {
-            cause: format!("its report is invalid; if it is older than the last release, {UPGRADE_ADVICE}"),
+            cause: format!("its report is invalid; if it runs an older release, {UPGRADE_ADVICE}"),
             is_stranger: true,
         }),
         Err(CallError { error, is_stranger }) => Err(Failure { cause: error.to_string(), is_stranger }),

@@ -176,9 +176,7 @@ impl From<LinkError> for CallError {
 #[non_exhaustive]
 pub enum ConnectionRefusal {
     /// The two servers have no version of the protocol in common.
-    #[error(
-        "it uses an incompatible protocol version; if one side is older than the last release, {UPGRADE_ADVICE}"
-    )]
+    #[error("it uses an incompatible protocol version; if one side runs an older release, {UPGRADE_ADVICE}")]
     Version,
     /// The two servers belong to different ensembles.
     #[error("it belongs to a different ensemble; correct the cluster id or the address")]

@@ -109,7 +109,7 @@ fn item_keeps_its_place_through_releases_foreign_claims_and_single_crashes() {
                 assert_eq!(consumer.take().await.unwrap().data(), "first");
                 world.sleep(seconds(1)).await;
             }
-            // kazoo and 0.1.9 only create the claim.
+            // kazoo only creates the claim.
             for _ in 0..3 {
                 let process = world.process();
                 let claim = process.client().multi().create(

@@ -53,7 +53,7 @@ fn replicas_need_a_seed_in_common_unless_both_have_a_name() {
         let [own_name, name] = names.map(|name| name.map(str::to_owned));
         let seeds = seeds.iter().map(|seed| (*seed).to_owned()).collect();
         let own = Settings { seeds, name: own_name, ..settings("new:1") };
-        let mut other = Report { name, seeds: Some(vec!["app:1".to_owned()]), ..Report::default() };
+        let mut other = Report { name, seeds: vec!["app:1".to_owned()], ..Report::default() };
         other.replica.address = "old:1".to_owned();
         other.has_other_seeds(&own)
     };
@@ -66,11 +66,10 @@ fn replicas_need_a_seed_in_common_unless_both_have_a_name() {
 }
 
 #[test]
-fn report_of_the_last_release_has_no_seeds_and_matches_any() {
+fn report_without_seeds_is_invalid() {
     let mut json = serde_json::to_value(member(1, 7)).unwrap();
     json.as_object_mut().unwrap().remove("seeds").unwrap();
-    let report: Report = serde_json::from_value(json).unwrap();
-    assert!(!report.has_other_seeds(&settings("new:1")));
+    assert!(serde_json::from_value::<Report>(json).is_err());
 }
 
 #[test]
