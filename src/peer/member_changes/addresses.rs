@@ -1,7 +1,7 @@
 //! The addresses that a leader stores.
 //!
-//! A stored list never loses an address. It has either none, or all that the leader knows, because a server of 0.1.3 closes its
-//! link to each member that lacks one while others have one. The addresses that a list lacks are kept in the notes instead.
+//! A stored list never loses an address. It has either none, or all that the leader knows, so that clients can read a whole list from
+//! it. The addresses that a list lacks are kept in the notes instead.
 
 use crate::types::{HostPort, ServerId, ServerLine};
 

@@ -1,8 +1,7 @@
 //! Finds out which of two addresses of a member is the right one.
 //!
-//! A leader of 0.1.3 did not know the addresses in the builder's `members`. So when a command moved a server, it stored the new
-//! address as overridable. The same data results if the command has repeated the address, and an operator has later moved the server by
-//! editing `members`. In the first case the stored address is right, and in the second the given one.
+//! A stored address that is overridable can differ from the one that this server was given. Either an operator has moved the member by
+//! editing `members`, and the given address is right. Or this server's list is outdated, and the stored address is right.
 //!
 //! So a server tries both in turn, until the member answers. It stores nothing, and begins with the given address at each start.
 //!
