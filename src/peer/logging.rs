@@ -44,15 +44,15 @@ fn empty_start(config: &PeerConfig, recovered: &Recovered) {
         (_, DiskState::Intact) if config.has_seeds => {
             tracing::info!(%server, "this replica is bootstrapping a new ensemble");
         }
-        (Founders::LowestVoters, _) | (_, DiskState::Intact) => tracing::warn!(
+        (_, DiskState::Intact) => tracing::warn!(
             %server,
             "this server has no data, and votes in elections, which is expected only in a new ensemble. If this server previously had \
              data, the ensemble could lose acknowledged writes: stop the server and check that its data directory is mounted"
         ),
-        (Founders::AllVoters, DiskState::MaybeLost(_)) => tracing::info!(
+        (Founders::AllVoters | Founders::LowestVoters, DiskState::MaybeLost(_)) => tracing::info!(
             %server,
-            "this server has no data; it will synchronise from the other servers, or bootstrap a new ensemble once all voters are \
-             running and none of them has data"
+            "this server has no data; it will synchronise from the other servers, or bootstrap a new ensemble once they are running and \
+             none of them has data"
         ),
     }
 }

@@ -132,8 +132,7 @@ impl Founding {
     pub(in crate::consensus) fn counts_as_new(&self, view: &View<'_>) -> bool {
         let is_allowed = match self.policy.founders_in_effect() {
             Founders::Nobody | Founders::Declared => false,
-            Founders::AllVoters => !self.awaits_voters(view),
-            Founders::LowestVoters => true,
+            Founders::AllVoters | Founders::LowestVoters => !self.awaits_voters(view),
         };
         is_allowed
             && view.role == Role::Looking
@@ -175,16 +174,24 @@ impl Founding {
         })
     }
 
-    /// Returns this server's history for an election, or `None` if it must not vote. A server that may have lost data
-    /// votes only for a founder with a copy, because that copy is meant to replace what was lost. It then shows no history,
-    /// so that no founder votes for it.
+    /// Returns this server's history for an election, or `None` if it must not vote.
+    ///
+    /// A server that may have lost data votes for a founder with a copy, because that copy is meant to replace what was lost. It then
+    /// shows no history, so that no founder votes for it. With `LowestVoters` it also votes while it knows only of empty servers, as
+    /// in ZooKeeper's first election. That vote never helps a server with data to lead.
     pub(in crate::consensus) fn candidate(&self, view: &View<'_>) -> Option<Vote> {
         let sid = view.server;
         if !view.may_have_lost_data {
             return Some(Vote { epoch: view.current_epoch, zxid: view.tip, sid });
         }
-        matches!(self.verdict(view), Verdict::Found(Standing::Copy) | Verdict::Defer(Standing::Copy))
-            .then_some(Vote { epoch: Epoch::ZERO, zxid: Zxid::ZERO, sid })
+        let votes = match self.verdict(view) {
+            Verdict::Found(Standing::Copy) | Verdict::Defer(Standing::Copy) => true,
+            Verdict::Found(Standing::Empty) => {
+                view.is_voter() && self.policy.founders_in_effect() == Founders::LowestVoters
+            }
+            Verdict::Founded | Verdict::Found(_) | Verdict::Defer(_) => false,
+        };
+        votes.then_some(Vote { epoch: Epoch::ZERO, zxid: Zxid::ZERO, sid })
     }
 
     /// Returns what keeps this server from leading.

@@ -6,6 +6,7 @@ use futures::executor::block_on;
 
 use super::cluster::{Cluster, create, read, set, sid, write};
 use crate::codec;
+use crate::consensus::Founders;
 use crate::peer::{Answer, PeerEvent, Role, Timing};
 use crate::storage::Storage;
 use crate::types::{
@@ -56,9 +57,21 @@ fn roles(cluster: &Cluster, servers: &[u64]) -> Vec<Role> {
 
 #[test]
 fn first_start_of_five() {
+    assert_first_start_of_five(Cluster::new(5), Epoch::new(1));
+    // Servers 4 and 5 may have lost their disks, so the leader admits each of them in a new epoch.
+    assert_first_start_of_five(five_empty(), Epoch::new(3));
+}
+
+/// Returns five servers with empty disks, which bootstrap as they do with a `zoo.cfg`.
+pub(super) fn five_empty() -> Cluster {
+    let mut cluster = Cluster::new(5).tuned(|config| config.founding.founders = Founders::LowestVoters);
+    (1..=5).for_each(|server| cluster.replace_disk(sid(server)));
+    cluster
+}
+
+fn assert_first_start_of_five(mut cluster: Cluster, last_epoch: Epoch) {
     use Role::{Following, Leading, Looking};
     let settle = Duration::from_secs(1);
-    let mut cluster = Cluster::new(5);
 
     // Server 1 has only one of five votes, so it keeps looking.
     cluster.start(sid(1));
@@ -89,7 +102,7 @@ fn first_start_of_five() {
         assert_eq!(cluster.leader(), Some(sid(3)));
         assert!(cluster.take_votes().iter().all(|(voter, _, _)| *voter == joiner), "nobody else votes again");
     }
-    assert_eq!(cluster.status(sid(5)).epoch, Epoch::new(1));
+    assert_eq!(cluster.status(sid(5)).epoch, last_epoch);
 }
 
 #[test]

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use futures::executor::block_on;
 
-use super::basics::give_history;
+use super::basics::{five_empty, give_history};
 use super::cluster::{Cluster, sid};
 use super::members::{change, list, voter};
 use crate::peer::{Ensemble, EnsembleProblem, MemberChange, Peer, PeerConfig, PeerError, PeerEvent};
@@ -407,6 +407,24 @@ fn empty_servers_do_not_found_again_while_one_voter_has_data_or_is_down() {
     assert!(serving(&mut cluster, &[2, 3]).is_empty());
     start(&mut cluster, &[1]);
     assert!(serving(&mut cluster, &[1, 2, 3]).is_empty());
+}
+
+#[test]
+fn wiped_voter_of_five_does_not_help_two_outdated_voters_to_lead() {
+    let mut cluster = five_empty();
+    start(&mut cluster, &[1, 2, 3]);
+    cluster.await_serving();
+    create(&mut cluster, 3, "/a");
+    stop(&mut cluster, &[1, 2]);
+    start(&mut cluster, &[4, 5]);
+    assert_eq!(serving(&mut cluster, &[3, 4, 5]), [0; 0], "1 and 2 could not tell a wiped 4 from a new one");
+    stop(&mut cluster, &[3, 4, 5]);
+    cluster.replace_disk(sid(4));
+    start(&mut cluster, &[1, 2, 4]);
+    assert_eq!(serving(&mut cluster, &[1, 2, 4]), [0; 0]);
+    start(&mut cluster, &[3, 5]);
+    cluster.await_serving();
+    assert!(has(&cluster, 4, "/a"));
 }
 
 #[test]
