@@ -19,8 +19,7 @@ use crate::types::{Epoch, LogEntry, Recovered, SnapshotChunk};
 ///
 /// `options` contains the ids of the server and its ensemble. They may differ from the old ids. Restore the backup
 /// for one server, and start the others without data. The ensemble serves once a majority of its voters
-/// runs, and none that they reach still has the old ensemble's data. If only observers get the backup, forbid the voters
-/// to found an ensemble, as with `may_found(false)`: they do not wait for an observer that starts late.
+/// runs, and none that they reach still has the old ensemble's data.
 ///
 /// Stop the old servers first. The call then takes at least [a minute](FoundingOptions::session_max), until their clients have lost
 /// their locks.

@@ -32,7 +32,7 @@ pub struct ConsensusConfig {
     pub election_wait: Duration,
     /// How many entries are delivered between two snapshots; 100,000 by default.
     pub snapshot_every: u64,
-    /// Whether servers with empty storages bootstrap an ensemble, once all voters have reported that they have no data; by default
+    /// Whether servers with empty storages bootstrap an ensemble, once all members have reported that they have no data; by default
     /// they do. With `false`, such a server does not vote until a leader has synchronised it, whatever its storage reports.
     pub may_found: bool,
     /// Whether the server withholds its vote until a leader has synchronised it. Set this for one start, after its disk was

@@ -479,10 +479,11 @@ impl Protocol {
             return None;
         }
         let (mut missing, view) = (self.election.missing_voters()?, self.view());
-        if self.founding.awaits_voters(&view) {
+        if self.founding.awaits_answers(&view) {
             // The election takes an empty voter that already votes for one with data.
             missing.without_data =
                 view.quorum.voters().filter(|voter| !missing.silent.contains(voter)).collect();
+            missing.silent.extend(self.founding.awaited_observers(&view));
         }
         Some(missing)
     }

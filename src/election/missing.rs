@@ -7,7 +7,7 @@ use crate::types::ServerId;
 /// The `Display` text explains what an operator can do.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct MissingVoters {
-    /// Voters from which no notification has arrived recently.
+    /// Voters from which no notification has arrived recently. Before a bootstrap, also the observers that have not answered.
     pub silent: Vec<ServerId>,
     /// Voters that have no data or may have lost some. They wait for a leader to send them the data, and their votes do not
     /// count.
@@ -36,7 +36,7 @@ impl MissingVoters {
 impl fmt::Display for MissingVoters {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { silent, without_data, voter_count } = self;
-        if without_data.len() == *voter_count {
+        if without_data.len() == *voter_count && silent.is_empty() {
             return f.write_str(
                 "no server can be elected, because every voter has no data or may have lost some. If the ensemble is new, remove \
                  `may_found(false)` and format the directory of each server: call `FileStorage::format` or, for the `quorate` binary, \
@@ -49,7 +49,7 @@ impl fmt::Display for MissingVoters {
             Ok(())
         } else if silent.is_empty() {
             f.write_str(". If this lasts, see \"Most servers are lost\" in docs/operating/lost-data.md")
-        } else if silent.len() + without_data.len() == *voter_count {
+        } else if silent.len() + without_data.len() >= *voter_count {
             write!(
                 f,
                 ". A server that does not answer may have the data, so start {}. Only if this ensemble has never run, you can instead \

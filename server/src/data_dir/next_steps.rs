@@ -14,7 +14,7 @@ pub(crate) enum DataSource {
 }
 
 const OTHER_SERVERS: &str = "The new ensemble starts serving once a majority of its voters is running. Stop the other servers. \
-                             Run `quorate move-away` on those that have older quorate data. With five or more voters, or if this server is an observer, set db.autocreate=false on those that \
+                             Run `quorate move-away` on those that have older quorate data. With five or more voters, set db.autocreate=false on those that \
                              never had data, or they may bootstrap an empty ensemble. The other servers will \
                              receive the data from this one.\n";
 

@@ -39,7 +39,7 @@ pub(in crate::consensus) struct Founding {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(in crate::consensus) struct Position {
     verdict: Verdict,
-    awaits_voters: bool,
+    awaits_answers: bool,
     part: Part,
 }
 
@@ -132,7 +132,7 @@ impl Founding {
     pub(in crate::consensus) fn counts_as_new(&self, view: &View<'_>) -> bool {
         let is_allowed = match self.policy.founders_in_effect() {
             Founders::Nobody | Founders::Declared => false,
-            Founders::AllVoters | Founders::LowestVoters => !self.awaits_voters(view),
+            Founders::AllVoters | Founders::LowestVoters => !self.awaits_answers(view),
         };
         is_allowed
             && view.role == Role::Looking
@@ -141,16 +141,33 @@ impl Founding {
             && self.verdict(view) == Verdict::Found(Standing::Empty)
     }
 
-    /// Returns whether this server knows of no data, but must not bootstrap an ensemble because a silent voter may have some.
-    pub(in crate::consensus) fn awaits_voters(&self, view: &View<'_>) -> bool {
-        let is_silent = |voter: &ServerId| *voter != view.server && !self.claims.contains_key(voter);
-        let Some(lowest_silent) = view.quorum.voters().filter(is_silent).min() else { return false };
+    /// Returns whether this server knows of no data, but must not bootstrap an ensemble because a silent server may have some.
+    pub(in crate::consensus) fn awaits_answers(&self, view: &View<'_>) -> bool {
+        let lowest_silent = view.quorum.voters().filter(|voter| self.is_silent(view, *voter)).min();
         let is_needed = match self.policy.founders_in_effect() {
             Founders::Nobody | Founders::Declared => false,
-            Founders::AllVoters => view.may_have_lost_data,
-            Founders::LowestVoters => !view.quorum.is_reached(|voter| voter < lowest_silent),
+            Founders::AllVoters => {
+                view.may_have_lost_data
+                    && (lowest_silent.is_some() || !self.awaited_observers(view).is_empty())
+            }
+            Founders::LowestVoters => {
+                lowest_silent.is_some_and(|lowest| !view.quorum.is_reached(|voter| voter < lowest))
+            }
         };
         is_needed && self.verdict(view) == Verdict::Found(Standing::Empty)
+    }
+
+    /// Returns the listed observers that a bootstrap needs an answer from, and that have not given one.
+    pub(in crate::consensus) fn awaited_observers(&self, view: &View<'_>) -> Vec<ServerId> {
+        if self.policy.founders_in_effect() != Founders::AllVoters {
+            return Vec::new();
+        }
+        let is_awaited = |server: &ServerId| !view.quorum.is_voter(*server) && self.is_silent(view, *server);
+        self.listed.iter().copied().filter(is_awaited).collect()
+    }
+
+    fn is_silent(&self, view: &View<'_>, server: ServerId) -> bool {
+        server != view.server && !self.claims.contains_key(&server)
     }
 
     pub(in crate::consensus) fn position(&self, view: &View<'_>) -> Position {
@@ -158,7 +175,7 @@ impl Founding {
             votes: self.candidate(view).is_some(),
             stands_without_vote: self.stands_without_vote(view),
         };
-        Position { verdict: self.verdict(view), awaits_voters: self.awaits_voters(view), part }
+        Position { verdict: self.verdict(view), awaits_answers: self.awaits_answers(view), part }
     }
 
     /// Returns how the election must change, if this server looks for a leader and no longer has the position `before`.
@@ -206,7 +223,7 @@ impl Founding {
         Restraint {
             forbids: matches!(verdict, Verdict::Defer(_))
                 || view.may_have_lost_data
-                || self.awaits_voters(view),
+                || self.awaits_answers(view),
             stands_without_vote: self.stands_without_vote(view),
             awaited,
             wait: ANSWER_WAIT.min(self.sync_timeout),

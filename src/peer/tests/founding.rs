@@ -428,6 +428,22 @@ fn wiped_voter_of_five_does_not_help_two_outdated_voters_to_lead() {
 }
 
 #[test]
+fn empty_voters_wait_for_a_silent_observer_and_name_it() {
+    for voters in [1, 3] {
+        let (ids, observer) = (Vec::from_iter(1..=voters), voters + 1);
+        let members = Ensemble::majority(sids(&ids)).with_observers([sid(observer)]);
+        let mut cluster = Cluster::of(members).tuned(|config| config.set_founds_when_all_are_new(true));
+        (1..=observer).for_each(|server| cluster.replace_disk(sid(server)));
+        start(&mut cluster, &ids);
+        assert_eq!(serving(&mut cluster, &ids), [0; 0]);
+        let reason = cluster.peer(sid(1)).why_not_serving(cluster.clock()).unwrap().to_string();
+        assert!(reason.contains(&format!("so start server {observer}")), "{reason}");
+        start(&mut cluster, &[observer]);
+        assert_eq!(serving(&mut cluster, &ids), ids);
+    }
+}
+
+#[test]
 fn single_empty_voter_founds_at_once() {
     let mut cluster = Cluster::new(1).tuned(|config| config.set_founds_when_all_are_new(true));
     cluster.replace_disk(sid(1));
