@@ -7,6 +7,9 @@ use crate::types::{DiskState, Recovered, Zxid};
 
 use super::{PeerConfig, PeerError};
 
+/// Stands in for a record of acknowledgements that was missing, until the server has a new one.
+const WAS_MISSING: &[u8] = b"missing";
+
 /// The records that a storage keeps beside its log. With them, a start notices a log that has lost its end, and machines that replay
 /// differently than they ran.
 #[derive(Clone, Debug, Default)]
@@ -19,9 +22,24 @@ pub struct Records {
 impl Records {
     /// Takes the last saved results of [`acknowledged`](super::Peer::acknowledged) and [`record_stop`](super::Peer::record_stop).
     /// `location` names the storage in messages.
+    ///
+    /// Data without `acknowledged` is treated as restored from an older image. If such a server is elected before it has served, it
+    /// takes its epoch from the wall clock, so that no fencing token repeats.
     #[must_use]
     pub fn new(acknowledged: Option<Bytes>, last_stop: Option<Bytes>, location: String) -> Self {
         Self { acknowledged, last_stop, location }
+    }
+
+    /// Returns whether the storage has data, and the record of acknowledgements for that data is missing.
+    pub(super) fn lacks_acknowledged(&self, recovered: &Recovered) -> bool {
+        recovered.tip() > Zxid::ZERO
+            && self.acknowledged.as_deref().is_none_or(|record| record == WAS_MISSING)
+    }
+
+    /// Returns the record of acknowledgements to save at startup, if the storage has none.
+    pub(crate) fn first_acknowledged(&self, recovered: &Recovered) -> Option<Bytes> {
+        let record = if self.lacks_acknowledged(recovered) { WAS_MISSING } else { &[] };
+        self.acknowledged.is_none().then(|| Bytes::from_static(record))
     }
 
     /// Compares the log with what this server has acknowledged.

@@ -155,11 +155,12 @@ impl Peer {
     ///
     /// Returns an error if the configuration is invalid or contradicts the data, or if the only voter has lost acknowledged writes.
     pub fn with_records(
-        config: PeerConfig,
+        mut config: PeerConfig,
         recovered: Recovered,
         records: Records,
         now: Now,
     ) -> Result<Self, PeerError> {
+        config.founding.lacks_record = records.lacks_acknowledged(&recovered);
         Self::begin(config, recovered, None, records, now)
     }
 

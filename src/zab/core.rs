@@ -24,6 +24,8 @@ pub(super) struct Core {
     pub(super) stable: Stable,
     pub(super) history: History,
     pub(super) acknowledged: Acknowledged,
+    /// An epoch that a voter may have reached without elections.
+    pub(super) plausible_epoch: Epoch,
     writes: Writes,
     pub(super) reads: LogReads,
     pub(super) incoming: IncomingSnapshot,
@@ -77,6 +79,7 @@ impl Core {
             outputs: VecDeque::new(),
             dirty: false,
             acknowledged: Acknowledged::default(),
+            plausible_epoch: Epoch::ZERO,
             writes: Writes::default(),
             reads: LogReads::default(),
             incoming: IncomingSnapshot::default(),

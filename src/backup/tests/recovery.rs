@@ -77,7 +77,7 @@ fn record_of_acknowledgements_is_on_disk_after_a_stop_and_ignored_if_damaged() {
         fs::write(dir.path("1/acknowledged"), "something else").unwrap();
         let storage = open(dir.path("1"), 1);
         storage.recover().await.unwrap();
-        assert_eq!(storage.acknowledged().await, None);
+        assert_eq!(storage.acknowledged().await, Some(bytes::Bytes::new()));
     });
 }
 

@@ -64,7 +64,13 @@ pub(in crate::consensus) struct Revision {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(in crate::consensus) enum Bid {
     Ordinary,
-    FromCopy { least_epoch: Epoch },
+    /// The ensemble continues from older images of its disks.
+    FromImage {
+        least_epoch: Epoch,
+    },
+    FromCopy {
+        least_epoch: Epoch,
+    },
 }
 
 impl Founding {
@@ -235,6 +241,8 @@ impl Founding {
     pub(in crate::consensus) fn bid(&self, view: &View<'_>, now: WallTime) -> Bid {
         if self.verdict(view) == Verdict::Found(Standing::Copy) {
             Bid::FromCopy { least_epoch: epoch_by_clock(now).max(self.least_epoch) }
+        } else if self.policy.lacks_record && !view.has_served {
+            Bid::FromImage { least_epoch: epoch_by_clock(now) }
         } else {
             Bid::Ordinary
         }

@@ -3,7 +3,7 @@
 use crate::election::{Notification, ServerState, Vote};
 use crate::types::{EnsembleId, Epoch, Now, ServerId, Time};
 
-use super::super::founding::{Bid, Revision};
+use super::super::founding::{Bid, Revision, epoch_by_clock};
 use super::super::{EnsembleProblem, Role};
 use super::{Notices, Protocol};
 
@@ -71,8 +71,11 @@ impl Protocol {
 
     /// Bids for leadership, after this server was elected.
     pub(super) fn lead(&mut self, now: Now) {
+        // A voter without its record may have promised such an epoch to a bid of its own.
+        self.zab.accept_promises_near(epoch_by_clock(now.wall));
         match self.founding.bid(&self.view(), now.wall) {
             Bid::Ordinary => self.zab.lead(now.time),
+            Bid::FromImage { least_epoch } => self.zab.lead_from(now.time, least_epoch),
             Bid::FromCopy { least_epoch } => self.zab.found_from_copy(now.time, least_epoch),
         }
     }

@@ -7,6 +7,7 @@ use futures::executor::block_on;
 use super::basics::{five_empty, give_history};
 use super::cluster::{Cluster, sid};
 use super::members::{change, list, voter};
+use crate::consensus::epoch_by_clock;
 use crate::peer::{Ensemble, EnsembleProblem, MemberChange, Peer, PeerConfig, PeerError, PeerEvent};
 use crate::storage::{MemoryStorage, Storage};
 use crate::types::{
@@ -377,6 +378,18 @@ fn saved_record_of_acknowledgements_exposes_an_older_image_after_a_restart_of_al
     start(&mut cluster, &[2, 3]);
     assert_eq!(serving(&mut cluster, &[2, 3]), [0; 0]);
     assert!(cluster.events.iter().any(|(_, event)| matches!(event, PeerEvent::PeerLostWrites { .. })));
+}
+
+#[test]
+fn voter_that_has_promised_an_epoch_from_its_clock_can_join_a_leader_that_has_not() {
+    let mut cluster = Cluster::new(3);
+    cluster.clock_offset = Duration::from_secs(5 * 365 * 24 * 60 * 60);
+    let mut cluster = cluster.run();
+    cluster.stop(sid(1));
+    let promise = vec![LogOp::AcceptedEpoch(epoch_by_clock(cluster.clock().wall))];
+    block_on(cluster.disk(sid(1)).write(WriteBatch { ops: promise })).unwrap();
+    cluster.start(sid(1));
+    assert_eq!(serving(&mut cluster, &[1, 2, 3]), [1, 2, 3]);
 }
 
 /// Returns three servers whose disks are empty, and which cannot know whether they ever had data.

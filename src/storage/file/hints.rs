@@ -1,5 +1,5 @@
 //! The files with the records of acknowledgements and of the last stop. Each is one frame of [`codec`], overwritten in place. These
-//! records are only hints, so a damaged file counts as a missing one.
+//! records are only hints, so a corrupt file is treated as an empty record. A missing file is different, because an operator has deleted it.
 
 use std::io;
 use std::sync::OnceLock;
@@ -44,7 +44,15 @@ impl HintFile {
     }
 
     pub(super) fn load(&self, fs: &dyn FileSystem) -> Option<Bytes> {
-        let file = self.open(fs).ok()?;
+        match self.open(fs) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => None,
+            // A crash has interrupted its creation.
+            Ok(file) if file.len().is_ok_and(|len| len == 0) => None,
+            opened => Some(opened.ok().and_then(Self::read).unwrap_or_default()),
+        }
+    }
+
+    fn read(file: &dyn File) -> Option<Bytes> {
         let mut bytes = vec![0; file.len().ok()?.min(codec::MAX_BODY_LEN as u64) as usize];
         let found = file.read_at(0, &mut bytes).ok()?;
         bytes.truncate(found);

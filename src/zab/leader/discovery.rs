@@ -12,7 +12,7 @@ use super::disks::{Evidence, is_disk_known};
 use super::learner_link::LearnerLink;
 use super::sync_state::SyncPhase;
 use super::trust::{Tally, Trust};
-use super::{Leader, LeaderStage};
+use super::{Leader, LeaderStage, Source};
 
 /// How far the promised epoch of a learner may be ahead of the leader's. Each election raises the epoch only slightly,
 /// so a larger jump is an error, and accepting it could exhaust the epochs.
@@ -101,7 +101,9 @@ impl Leader {
     /// Returns whether a learner helps to found an ensemble from this leader's copy. Such a learner has no data of an
     /// ensemble, so it cannot have lost anything that the new one has committed.
     fn is_cofounder(&self, join: &Join) -> bool {
-        self.from_copy.is_some() && !self.serves && join.membership.ensemble.is_none_or(EnsembleId::is_copy)
+        self.source == Source::Copy
+            && !self.serves
+            && join.membership.ensemble.is_none_or(EnsembleId::is_copy)
     }
 
     /// Returns whether every quorum includes this server, and its history is empty. Then no voter has had anything to lose.
@@ -120,7 +122,7 @@ impl Leader {
             return Some(JoinRefusal::NotAMember);
         }
         // A founding skips many epochs, and the learner may have promised its epoch to an earlier attempt.
-        let bound = core.stable.accepted().number().saturating_add(MAX_EPOCH_JUMP);
+        let bound = core.stable.accepted().max(core.plausible_epoch).number().saturating_add(MAX_EPOCH_JUMP);
         if !join.observer && join.accepted.number() > bound && !self.is_cofounder(join) {
             return Some(JoinRefusal::Epoch);
         }
@@ -142,8 +144,7 @@ impl Leader {
             .filter(|learner| learner.counts_in(Tally::Joined))
             .map(|learner| learner.joined().accepted);
         let largest = promised.max().unwrap_or(Epoch::ZERO).max(core.stable.accepted());
-        let epoch = largest.next().ok_or(StepDownReason::EpochsExhausted)?;
-        let epoch = self.from_copy.map_or(epoch, |least| least.max(epoch));
+        let epoch = largest.next().ok_or(StepDownReason::EpochsExhausted)?.max(self.least_epoch);
         let ticket = core.promise(epoch, None);
         self.stage = LeaderStage::Promising { epoch, ticket };
         self.progress.advance(core.now);

@@ -44,8 +44,9 @@ pub(super) struct Leader {
     serves: bool,
     /// The id of this bid. A bid is one attempt to establish an epoch.
     leadership: LeadershipId,
-    /// The lowest epoch for this bid, if it founds an ensemble from a copy.
-    from_copy: Option<Epoch>,
+    /// The lowest epoch that this bid may choose.
+    least_epoch: Epoch,
+    source: Source,
     voters: Voters,
     learners: BTreeMap<ServerId, LearnerLink>,
     opened_links: OpenedLinks,
@@ -82,8 +83,16 @@ enum LeaderStage {
     Established { epoch: Epoch },
 }
 
+/// Where the history of a prospective leader comes from.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+pub(super) enum Source {
+    Ensemble,
+    /// Restored data, from which the leader bootstraps an ensemble.
+    Copy,
+}
+
 impl Leader {
-    pub(super) fn new(core: &mut Core, from_copy: Option<Epoch>) -> Self {
+    pub(super) fn new(core: &mut Core, least_epoch: Epoch, source: Source) -> Self {
         core.successor = None;
         core.lost = None;
         let leadership = LeadershipId::new(core.rng.next_u64());
@@ -91,7 +100,8 @@ impl Leader {
             stage: LeaderStage::Discovering,
             serves: false,
             leadership,
-            from_copy,
+            least_epoch,
+            source,
             voters: Voters::new(core),
             learners: BTreeMap::new(),
             opened_links: OpenedLinks::default(),

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use futures::future::join_all;
 use quorate::peer::EnsembleProblem;
 use quorate_sim::World;
 
@@ -67,5 +68,52 @@ fn each_replica_reports_the_outage_without_a_gap_until_the_records_are_deleted()
             assert!(replica.client().await.exists("/before-2").await.unwrap().is_some());
             assert_eq!(replica.node().await.problems().await.unwrap(), []);
         }
+    });
+}
+
+#[test]
+fn restored_replicas_begin_a_later_epoch_even_if_each_restarts_before_the_first_election() {
+    check(0..2, async |world| {
+        let replicas = Replica::three(&world);
+        let snapshots = take_snapshots(&world, &replicas).await;
+        let epoch = async || {
+            join_all(replicas.iter().map(|replica| replica.ready(&world))).await;
+            replicas[0].node().await.status().await.unwrap().epoch
+        };
+        let before = epoch().await;
+        replicas.iter().for_each(|replica| replica.host.crash());
+        world.sleep(seconds(600)).await;
+
+        restore(&replicas, &snapshots, |name| name != "acknowledged");
+        replicas.iter().for_each(|replica| replica.host.crash());
+        for replica in &replicas {
+            replica.host.restart();
+            world.sleep(seconds(1)).await;
+            replica.host.crash();
+        }
+        replicas.iter().for_each(|replica| replica.host.restart());
+        let after = epoch().await;
+        assert!(after.number() > before.number() + 600, "{after} after {before}");
+
+        // Later elections count up from there.
+        world.sleep(seconds(100)).await;
+        replicas.iter().for_each(|replica| replica.host.restart());
+        assert!(epoch().await.number() < after.number() + 10);
+    });
+}
+
+#[test]
+fn torn_record_is_not_mistaken_for_a_restore() {
+    check(0..1, async |world| {
+        let replicas = Replica::three(&world);
+        take_snapshots(&world, &replicas).await;
+        world.sleep(seconds(100)).await;
+        for replica in &replicas {
+            replica.host.crash();
+            replica.host.disk("data").put_file("acknowledged", b"torn");
+            replica.host.restart();
+        }
+        replicas[0].ready(&world).await;
+        assert!(replicas[0].node().await.status().await.unwrap().epoch.number() < 10);
     });
 }
