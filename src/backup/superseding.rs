@@ -6,15 +6,11 @@
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
+use super::lineage::LineageReader;
 use super::record::{self, RecordReader};
 use super::{BackupError, BackupFacts, disk, timestamp};
 
-use crate::node::StatePart;
-use crate::peer::lineage_of_snapshot;
-use crate::types::{Lineage, LogEntry};
-
-/// How many bytes of a snapshot certainly contain its header.
-const HEAD_LEN: usize = 64 << 10;
+use crate::types::Lineage;
 
 /// What a whole, intact backup contains.
 pub(super) struct Contents {
@@ -24,21 +20,11 @@ pub(super) struct Contents {
 
 impl Contents {
     pub(super) fn read(mut records: RecordReader<impl Read>) -> Result<Self, BackupError> {
-        let (mut head, mut lineage) = (Vec::new(), Lineage::default());
+        let mut history = LineageReader::default();
         while let Some(part) = records.next()? {
-            match part {
-                StatePart::Snapshot(chunk) => {
-                    head.extend(chunk.bytes.iter().take(HEAD_LEN - head.len()));
-                    if chunk.last {
-                        lineage = lineage_of_snapshot(&head).unwrap_or_default();
-                    }
-                }
-                StatePart::Entries(entries) => {
-                    entries.iter().map(LogEntry::id).for_each(|id| lineage.push(id))
-                }
-            }
+            history.add(&part);
         }
-        Ok(Self { facts: records.facts().clone(), lineage })
+        Ok(Self { facts: records.facts().clone(), lineage: history.lineage().clone() })
     }
 
     /// Returns whether `old` is an intact backup, and this one has all its history.
