@@ -1,5 +1,6 @@
 //! Writes old data into any empty storage, as the copy from which a new ensemble is bootstrapped.
 
+use super::lineage::LineageReader;
 use super::{BackupError, FoundingOptions};
 
 use crate::consensus::epoch_by_clock;
@@ -20,8 +21,18 @@ pub(super) struct CopyWriter {
     tip: Zxid,
     /// Identifies the history up to `tip`. It is the leadership of the last entry, or else a hash of the snapshot.
     history: u64,
+    lineage: LineageReader,
     /// `None` once this copy has caught up with an interrupted one.
     written: Option<Written>,
+}
+
+/// What becomes of the sessions in a copy.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum OldSessions {
+    /// Their clients may resume them, as after an import.
+    Continue,
+    /// The first leader closes them, because the restore has waited out their timeouts.
+    End,
 }
 
 /// What an interrupted copy has left.
@@ -45,11 +56,13 @@ impl CopyWriter {
         (found.disk_state != DiskState::Intact && has_room).then_some(Self {
             tip: Zxid::ZERO,
             history: 0,
+            lineage: LineageReader::default(),
             written,
         })
     }
 
     pub(super) async fn add(&mut self, storage: &dyn Storage, part: StatePart) -> Result<(), StorageError> {
+        self.lineage.add(&part);
         let Some(part) = self.skip_written(part) else { return Ok(()) };
         let op = match part {
             StatePart::Snapshot(chunk) => {
@@ -81,11 +94,24 @@ impl CopyWriter {
             }
             (Some(Written::UpTo(last)), StatePart::Entries(mut entries)) => {
                 let rest = entries.split_off(entries.iter().position(|entry| entry.id() == last)? + 1);
-                *self = Self { tip: last.zxid, history: last.leadership.number(), written: None };
+                self.tip = last.zxid;
+                self.history = last.leadership.number();
+                self.written = None;
                 (!rest.is_empty()).then_some(StatePart::Entries(rest))
             }
             _ => None,
         }
+    }
+
+    /// Completes the copy of a backup or of a survivor.
+    pub(super) async fn finish_restore(
+        self,
+        storage: &dyn Storage,
+        epoch: Epoch,
+        founding: &FoundingOptions,
+    ) -> Result<(), BackupError> {
+        let batch = self.finish(storage, epoch, founding, OldSessions::End)?;
+        Ok(storage.write(batch).await?)
     }
 
     /// Returns the batch that completes the copy. `epoch` is the last known epoch of the old ensemble.
@@ -94,6 +120,7 @@ impl CopyWriter {
         storage: &dyn Storage,
         epoch: Epoch,
         founding: &FoundingOptions,
+        sessions: OldSessions,
     ) -> Result<WriteBatch, BackupError> {
         if self.written.is_some() {
             let advice = "retry with that backup, or start again with an empty directory and storage";
@@ -101,7 +128,6 @@ impl CopyWriter {
             return Err(StorageError::Refused(problem).into());
         }
         check_min_epoch(founding)?;
-        let hash = xxh3_seeded(self.history, &self.tip.as_u64().to_be_bytes());
         let follows_clock =
             founding.epoch_seen_at.is_some_and(|time| follows_clock(epoch.max(self.tip.epoch()), time));
         let skip =
@@ -110,7 +136,7 @@ impl CopyWriter {
         // The founder starts the epoch after the accepted one, or a later one.
         let before_min = Epoch::new(founding.min_epoch.number().saturating_sub(1));
         let membership = Membership {
-            ensemble: Some(EnsembleId::of_copy(hash)),
+            ensemble: Some(self.id(sessions)),
             voters: founding.voters.clone(),
             previous: Some(VoterList::default()),
             ..Membership::default()
@@ -123,6 +149,13 @@ impl CopyWriter {
             LogOp::CurrentEpoch(current),
         ];
         Ok(WriteBatch { ops })
+    }
+
+    fn id(&self, sessions: OldSessions) -> EnsembleId {
+        match (sessions, self.lineage.lineage().last()) {
+            (OldSessions::End, Some(last)) => EnsembleId::of_restored(last),
+            _ => EnsembleId::of_copy(xxh3_seeded(self.history, &self.tip.as_u64().to_be_bytes())),
+        }
     }
 }
 
@@ -158,7 +191,7 @@ mod tests {
         let entry = |counter| LogEntry { zxid: Zxid::new(epoch, counter), leadership, payload: "x".into() };
         let mut copy = CopyWriter::begin(&block_on(storage.recover())?, true).unwrap();
         block_on(copy.add(storage, StatePart::Entries((1..=count).map(entry).collect())))?;
-        copy.finish(storage, epoch, &FoundingOptions::default())
+        copy.finish(storage, epoch, &FoundingOptions::default(), OldSessions::End)
     }
 
     #[test]

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use futures::FutureExt as _;
 
-use super::copy::{CopyWriter, check_min_epoch, is_unused};
+use super::copy::{CopyWriter, OldSessions, check_min_epoch, is_unused};
 use super::disk::DiskThread;
 use super::old_leases::OldLeases;
 use super::record::{self, RecordReader};
@@ -98,7 +98,7 @@ pub(crate) async fn restore_recovered(
         copy.add(storage, part).await?;
     }
     old_leases.wait().await;
-    storage.write(copy.finish(storage, facts.epoch, &founding.clone().epoch_seen_at(facts.started))?).await?;
+    copy.finish_restore(storage, facts.epoch, &founding.clone().epoch_seen_at(facts.started)).await?;
     Ok(facts)
 }
 
@@ -116,7 +116,7 @@ fn restore_records(
     }
     old_leases.block();
     let facts = records.facts();
-    ensemble.finish_with(facts.epoch, &founding.clone().epoch_seen_at(facts.started))
+    ensemble.finish_restore(facts.epoch, &founding.clone().epoch_seen_at(facts.started))
 }
 
 /// Like [`restore_with`], for a backup in memory. It is not checked in advance.
@@ -206,7 +206,12 @@ impl NewEnsemble {
     ///
     /// Returns an error if the data cannot be written, or [`MinEpoch`](BackupError::MinEpoch).
     pub fn finish_with(self, epoch: Epoch, founding: &FoundingOptions) -> Result<(), BackupError> {
-        Ok(complete(self.storage.write(self.copy.finish(&self.storage, epoch, founding)?))?)
+        let batch = self.copy.finish(&self.storage, epoch, founding, OldSessions::Continue)?;
+        Ok(complete(self.storage.write(batch))?)
+    }
+
+    pub(super) fn finish_restore(self, epoch: Epoch, founding: &FoundingOptions) -> Result<(), BackupError> {
+        complete(self.copy.finish_restore(&self.storage, epoch, founding))
     }
 
     pub(super) fn add(&mut self, part: StatePart) -> Result<(), BackupError> {
@@ -216,7 +221,7 @@ impl NewEnsemble {
 
 /// Returns the result of a storage call. The storage must have been opened with `open_inline`, so that the future is
 /// ready at its first poll.
-pub(super) fn complete<T>(call: impl Future<Output = Result<T, StorageError>>) -> Result<T, StorageError> {
+pub(super) fn complete<T, E: From<StorageError>>(call: impl Future<Output = Result<T, E>>) -> Result<T, E> {
     call.now_or_never()
-        .unwrap_or_else(|| Err(StorageError::Refused("the storage has not answered".to_owned())))
+        .unwrap_or_else(|| Err(StorageError::Refused("the storage has not answered".to_owned()).into()))
 }

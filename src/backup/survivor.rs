@@ -107,7 +107,7 @@ impl Survivor {
             ensemble.add(part)?;
         }
         old_leases.block();
-        ensemble.finish_with(self.found.accepted_epoch, founding)
+        ensemble.finish_restore(self.found.accepted_epoch, founding)
     }
 }
 

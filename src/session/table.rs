@@ -3,7 +3,7 @@ use std::ops::Bound;
 
 use bytes::BytesMut;
 
-use crate::types::{NumberedRequest, Password, Refusal, RequestId, SessionId, WriteResult, Zxid};
+use crate::types::{EnsembleId, NumberedRequest, Password, Refusal, RequestId, SessionId, WriteResult, Zxid};
 
 use super::answers::{Answers, RecordedAnswer, WriteStatus};
 use super::digest;
@@ -240,6 +240,11 @@ impl Session {
     #[must_use]
     pub fn verify(&self, password: &Password) -> bool {
         self.password == *password
+    }
+
+    /// Returns whether this ensemble has opened the session, rather than the one whose data it began with.
+    pub(crate) fn is_from(&self, ensemble: EnsembleId) -> bool {
+        self.password.is_from(ensemble)
     }
 
     /// Returns the password. Send it to the session's own client only.

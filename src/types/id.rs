@@ -3,6 +3,9 @@ use std::hash::{Hash, Hasher};
 
 use serde::{Deserialize, Serialize};
 
+use super::hash::xxh3_seeded;
+use super::{EntryId, Lineage};
+
 /// Implements the conversions between an id and its number.
 macro_rules! numbered_id {
     ($id:ty) => {
@@ -89,10 +92,23 @@ impl EnsembleId {
         Self((hash | Self::FROM_COPY) & !Self::LOWER_HALF)
     }
 
-    /// Returns the id for a new ensemble, which is founded from `copy` or without one.
+    /// Returns the id of a copy that was restored or recovered, and whose history ends with `last`. Any later leader can compute it
+    /// again, and so [knows](Self::was_restored) that the sessions in the copy are over. An imported copy has a different id.
+    pub(crate) fn of_restored(last: EntryId) -> Self {
+        let zxid = xxh3_seeded(last.leadership.number(), &last.zxid.as_u64().to_be_bytes());
+        Self::of_copy(xxh3_seeded(zxid, b"restored"))
+    }
+
+    /// Returns whether this ensemble, which has this history, was bootstrapped from a [restored](Self::of_restored) copy.
+    pub(crate) fn was_restored(self, history: &Lineage) -> bool {
+        self.origin().is_some_and(|copy| history.ends().any(|end| Self::of_restored(end) == copy))
+    }
+
+    /// Returns the id for a new ensemble, which is founded from `copy` or without one. The passwords of sessions contain the lower half.
+    /// It differs from that of the copy's old ensemble even if the host uses the same seed again.
     pub(crate) fn draw(copy: Option<Self>, random: u64) -> Self {
         match copy {
-            Some(copy) => Self(copy.0 | (random & Self::LOWER_HALF).max(1)),
+            Some(copy) => Self(copy.0 | ((random ^ (copy.0 >> 32)) & Self::LOWER_HALF).max(1)),
             None => Self((random & !Self::FROM_COPY).max(1)),
         }
     }

@@ -98,6 +98,11 @@ impl Lineage {
         self.ends.back().copied()
     }
 
+    /// Returns the last entry of each epoch.
+    pub(crate) fn ends(&self) -> impl Iterator<Item = EntryId> {
+        self.ends.iter().copied()
+    }
+
     /// Returns whether `entry` may directly follow the last entry of the history.
     #[must_use]
     pub(crate) fn is_followed_by(&self, entry: EntryId) -> bool {

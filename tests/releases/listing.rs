@@ -31,6 +31,23 @@ pub(crate) async fn assert_nodes(client: &Client, fixture: &Path) {
     assert_eq!(found.len(), expected.lines().count(), "{}", fixture.display());
 }
 
+/// Like [`assert_nodes`], after a restore. That ends the old sessions, so their nodes are gone, and the parents have counted that.
+pub(crate) async fn assert_restored_nodes(client: &Client, fixture: &Path) {
+    let listed = fs::read_to_string(fixture.join("nodes.txt")).unwrap();
+    let (lasting, ephemeral): (Vec<_>, Vec<_>) = listed.lines().partition(|line| line.ends_with(" owner 0"));
+    let parents: Vec<_> =
+        ephemeral.iter().filter_map(|line| Some(line.split(' ').next()?.rsplit_once('/')?.0)).collect();
+    let comparable = |line: &str| {
+        let is_parent = parents.iter().any(|parent| line.split(' ').next() == Some(parent));
+        let (cversion, pzxid) = (7, 12);
+        let words =
+            line.split(' ').enumerate().filter(|(at, _)| !is_parent || ![cversion, pzxid].contains(at));
+        words.map(|(_, word)| word).collect::<Vec<_>>().join(" ")
+    };
+    let found: Vec<_> = list_nodes(client).await.iter().map(|line| comparable(line)).collect();
+    assert_eq!(found, lasting.into_iter().map(comparable).collect::<Vec<_>>(), "{}", fixture.display());
+}
+
 /// Returns a line for each node, as `tests/interop/write_fixtures.py` does.
 async fn list_nodes(client: &Client) -> Vec<String> {
     client.add_auth("digest", "owner:secret").await.unwrap();

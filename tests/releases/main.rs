@@ -33,7 +33,7 @@ use quorate::types::{LogOp, WriteBatch};
 use quorate::{ClusterId, ErrorCode, ServerId, Zxid};
 use tempfile::TempDir;
 
-use listing::{assert_nodes, copy_files, releases};
+use listing::{assert_nodes, assert_restored_nodes, copy_files, releases};
 
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
 const CLUSTER: ClusterId = ClusterId::new(1);
@@ -246,7 +246,7 @@ fn survivor_is_recovered_and_its_files_are_unchanged() {
             .unwrap();
         assert!(contents(&servers.dir.join("old")) == before, "a file of {} was changed", release.display());
         let node = servers.start(1);
-        block_on(assert_nodes(&servers.client(&node), &release.join("standalone")));
+        block_on(assert_restored_nodes(&servers.client(&node), &release.join("standalone")));
         servers.stop();
     }
 }
@@ -261,7 +261,7 @@ fn backup_is_restored() {
         let founding = FoundingOptions::default().session_max(Duration::ZERO);
         restore_with(release.join("backup"), servers.files("1"), &options(1), &founding).unwrap();
         let node = servers.start(1);
-        block_on(assert_nodes(&servers.client(&node), &release.join("standalone")));
+        block_on(assert_restored_nodes(&servers.client(&node), &release.join("standalone")));
         servers.stop();
     }
 }

@@ -10,7 +10,7 @@ use quorate::SessionId;
 
 use super::client::Client;
 use super::harness::{TempDir, TestServer, run};
-use listing::{assert_nodes, copy_files};
+use listing::{assert_nodes, assert_restored_nodes, copy_files};
 
 fn releases() -> Vec<PathBuf> {
     listing::releases(concat!(env!("CARGO_MANIFEST_DIR"), "/.."))
@@ -26,18 +26,30 @@ fn standalone(dir: &TempDir, release: &Path, is_split: bool) -> TestServer {
     server
 }
 
-/// Starts the server, and asserts that it has the nodes and the open session of the fixture `standalone`.
-async fn assert_whole(server: &mut TestServer, release: &Path) {
+async fn start(server: &mut TestServer) -> quorate::Client {
     server.run();
     server.mode().await;
-    let client = quorate::Client::connect(&format!("127.0.0.1:{}", server.client)).await.unwrap();
-    assert_nodes(&client, &release.join("standalone")).await;
+    quorate::Client::connect(&format!("127.0.0.1:{}", server.client)).await.unwrap()
+}
 
+/// Starts the server, and asserts that it has the nodes and the open session of the fixture `standalone`.
+async fn assert_whole(server: &mut TestServer, release: &Path) {
+    assert_nodes(&start(server).await, &release.join("standalone")).await;
+    assert!(resumes_session(server, release).await, "the session is lost");
+}
+
+/// Starts the server, and asserts that it has the lasting nodes of that fixture, and has ended its session.
+async fn assert_restored(server: &mut TestServer, release: &Path) {
+    assert_restored_nodes(&start(server).await, &release.join("standalone")).await;
+    assert!(!resumes_session(server, release).await, "the session was revived");
+}
+
+async fn resumes_session(server: &TestServer, release: &Path) -> bool {
     let text = fs::read_to_string(release.join("standalone/session.txt")).unwrap();
     let (id, password) = text.trim().split_once(' ').unwrap();
     let id = SessionId::from_u64(u64::from_str_radix(id, 16).unwrap());
     let password = u128::from_str_radix(password, 16).unwrap().to_be_bytes();
-    assert!(Client::try_resume(server.client, id, password).await.is_some(), "the session {id} is lost");
+    Client::try_resume(server.client, id, password).await.is_some()
 }
 
 #[tokio::test]
@@ -60,7 +72,7 @@ async fn data_is_recovered() {
         let (code, text) =
             run(&[Path::new("recover"), Path::new("--accept-loss"), &server.with_short_sessions()]).await;
         assert_eq!(code, Some(0), "{text}");
-        assert_whole(&mut server, &release).await;
+        assert_restored(&mut server, &release).await;
     }
 }
 
@@ -79,7 +91,7 @@ async fn backup_is_restored_but_not_over_the_data_of_any_release() {
         let mut server = TestServer::standalone(&dir, "");
         let (code, text) = run(&[restore, &server.with_short_sessions(), &backup]).await;
         assert_eq!(code, Some(0), "{text}");
-        assert_whole(&mut server, &release).await;
+        assert_restored(&mut server, &release).await;
     }
 }
 

@@ -10,7 +10,7 @@ use crate::storage::MemoryStorage;
 use crate::types::Epoch;
 
 #[test]
-fn restored_ensemble_has_the_state_and_its_clients_continue_unless_they_have_seen_more() {
+fn restored_ensemble_has_the_state_and_none_of_the_old_sessions() {
     let (dir, servers) = (TempDir::new(), Servers::new());
     let old = servers.start(1, &[1], MemoryStorage::new());
     let connector = old.connector();
@@ -20,15 +20,14 @@ fn restored_ensemble_has_the_state_and_its_clients_continue_unless_they_have_see
         servers.pool.spawn_ok(driver);
         client
     });
-    let (facts, session) = block_on(async {
+    let facts = block_on(async {
         client.create("/a", "old").await.unwrap();
         witness.sync().await.unwrap();
         client.create("/mine", "").ephemeral().await.unwrap();
         let facts = old.backup().await.unwrap().save(dir.path("backup")).await.unwrap();
         witness.set("/a", "new").await.unwrap();
-        let session = client.session_id();
         old.stop().await;
-        (facts, session)
+        facts
     });
     assert_eq!((facts.sessions, facts.cluster), (2, CLUSTER));
 
@@ -36,12 +35,13 @@ fn restored_ensemble_has_the_state_and_its_clients_continue_unless_they_have_see
     let new = servers.start(1, &[1], open(dir.path("1"), 1));
     connector.set_node(&new);
     block_on(async {
+        for old in [client, witness] {
+            assert_eq!(old.get("/a").await.map(drop), Err(ClientError::OtherHistory));
+        }
+        let client = servers.client(&new);
         assert_eq!(client.get("/a").await.unwrap().bytes(), "old");
-        let mine = client.exists("/mine").await.unwrap().expect("the ephemeral node must be restored");
-        assert_eq!(Some(mine.ephemeral_owner), session);
-        let created = client.create("/b", "").await.unwrap().stat.czxid;
-        assert!(created > facts.zxid && client.last_seen() >= created);
-        assert_eq!(witness.get("/a").await.map(drop), Err(ClientError::OtherHistory));
+        assert_eq!(client.exists("/mine").await.unwrap(), None);
+        assert!(client.create("/b", "").await.unwrap().stat.czxid > facts.zxid);
         new.stop().await;
     });
 }

@@ -161,7 +161,7 @@ impl Holders {
     }
 
     /// Records that a restored ensemble has begun to serve in `epoch`. It may not know the holders of the old ensemble,
-    /// which continue until their leases end. And it may revive a contender that waited there, with its old token.
+    /// which continue until their leases end.
     pub(crate) fn restored(&self, epoch: Epoch) {
         let mut state = self.state.lock();
         state.restored_after = state.restored_after.max(Zxid::new(epoch, 0));

@@ -23,6 +23,7 @@ pub(crate) use reach::Reach;
 /// * A second ensemble acknowledges a write only if an operator has restored or recovered it.
 /// * From then on, the older ones acknowledge only what they had logged before. Such answers may have been delayed.
 /// * Its zxids are larger than theirs, because zxids are fencing tokens.
+/// * It resumes none of their sessions, whose clients could otherwise acquire locks with old tokens.
 ///
 /// Exempt are an ensemble whose founder could not know of the others, and the zxids of a repeated restore without a
 /// minimum epoch.
@@ -121,9 +122,13 @@ impl Ensembles {
             self.checker.fail(Failure::Violated { at, invariant: "KnownImageHasNoVote", what });
         }
         match output {
-            Output::Connected(connected) => {
-                let session = self.ensemble_of(server).map(|ensemble| (connected.password, ensemble));
-                self.state.lock().sessions.extend(session);
+            Output::Connected(connected) if !connected.is_read_only() => {
+                let Some(ensemble) = self.ensemble_of(server) else { return };
+                if let Some(old) = self.of_session(connected.password).filter(|old| *old != ensemble) {
+                    let what = format!("S{server} resumes a session of the ensemble {old} in {ensemble}");
+                    self.checker.fail_always(Failure::Violated { at, invariant: "OneEnsemble", what });
+                }
+                self.state.lock().sessions.push((connected.password, ensemble));
             }
             Output::Event(PeerEvent::RoleChanged { role, .. }) => {
                 let mut state = self.state.lock();
@@ -152,7 +157,7 @@ impl Ensembles {
         self.checker.with_cluster(|cluster| cluster.ensemble_of(server))
     }
 
-    /// Handles a server that begins to serve. A restored ensemble revives sessions from then on, without any write.
+    /// Handles a server that begins to serve. A restored ensemble can grant locks from then on.
     fn serves(&self, server: ServerId, epoch: Epoch) {
         let id = self.ensemble_of(server);
         let is_new = |own: &Founded| Some(own.id) == id && own.began.is_none();
