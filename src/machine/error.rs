@@ -68,9 +68,9 @@ pub enum MachineError {
         /// The zxid of the compared states.
         zxid: Zxid,
     },
-    /// The log gives a different state with this build than the server had when it last stopped cleanly.
+    /// The log gives a different state with this build than the server has recorded, at its last stop or while it ran.
     #[error(
-        "replaying the log up to {zxid} gives the state machines {names:?} a different state than they had when this server stopped. \
+        "replaying the log up to {zxid} gives the state machines {names:?} a different state than was recorded for them. \
          Nothing was changed. If this build changes what a command does, roll it back, or raise `VERSION` and keep the old behaviour \
          for older commands. If the previous build was at fault, the server recovers once a quorum of other servers is running. To \
          accept the replayed state instead, stop all servers, and on each delete the file `last-stop` (here in {location})"

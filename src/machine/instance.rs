@@ -96,7 +96,7 @@ pub(super) trait Instance: Any + Send + Sync {
     /// Returns the hashes of the fields. `bytes` is the encoded state, if it has that form.
     fn hash_fields(&self, bytes: Option<&[u8]>) -> Option<FieldHashes>;
 
-    /// Returns whether the state is cheap to encode. Call it only if `hashes` succeeds.
+    /// Returns whether the state is cheap to encode. Needs a large stack.
     fn is_small(&self) -> bool;
 
     /// Decodes a reply, and returns its hashes.

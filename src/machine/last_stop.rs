@@ -1,4 +1,4 @@
-//! The record of a clean stop: the hashes of the machines at the last applied zxid.
+//! The record of the machines: their hashes at one zxid. A server saves it at a clean stop, and while it runs if the machines are small.
 //!
 //! A start rebuilds the machines from the log, with the code that it runs now. If all servers get a changed `apply` together, they all
 //! agree on the wrong result, so only their own past can show the fault. A snapshot at each stop would protect the past too, but it
@@ -26,10 +26,10 @@ pub(crate) struct LastStop {
 }
 
 impl LastStop {
-    /// Returns the record, if it is intact and describes a state that the start rebuilds from the newest entries of `recovered`.
+    /// Returns the record, if it is intact and describes a state that the start rebuilds from the log of `recovered`.
     pub(crate) fn decode(record: &[u8], recovered: &Recovered) -> Option<Self> {
         let stop = codec::decode::<Self>(record).ok()?;
-        let is_in_log = stop.zxid == recovered.prev_log_zxid()
+        let is_in_log = stop.zxid <= recovered.prev_log_zxid()
             || recovered.log.iter().any(|entry| entry.zxid == stop.zxid);
         let is_replayed = is_in_log && Some(stop.zxid) > recovered.snapshot;
         (is_replayed && recovered.membership.ensemble == Some(stop.ensemble)).then_some(stop)
@@ -51,6 +51,11 @@ impl LastStop {
 }
 
 impl Installed {
+    /// Returns whether the machines can be hashed within a step.
+    pub(crate) fn are_small(&self) -> bool {
+        on_large_stack(|| self.slots.values().all(|slot| slot.state.is_small()))
+    }
+
     /// Returns the work that encodes a [`LastStop`] for the machines, which are at `zxid`. It can take long, and needs no clone.
     pub(crate) fn record_stop(
         &self,

@@ -16,7 +16,7 @@
 // | `fingerprint`, `history` | hashes of values, and of all replies |
 // | `task`, `snapshot` | copies that are encoded or converted outside the step, and their place in a snapshot |
 // | `second_copy` | copies that follow the machines, so that a snapshot needs no clone |
-// | `last_stop` | the hashes that a clean stop records, and that the next start must reach again |
+// | `last_stop` | the hashes that a server records, and that the next start must reach again |
 // | `audit` | the simulator's search for what is not deterministic |
 
 mod audit;

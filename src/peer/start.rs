@@ -68,6 +68,8 @@ pub(super) struct Start {
     snapshot: Option<(StateRestore, Recovered)>,
     pub(super) records: Records,
     last_stop: Option<LastStop>,
+    /// The machines that differed from that record.
+    differing: Vec<String>,
     /// The parts that the host has not taken.
     undecoded: VecDeque<Decoding>,
     /// The parts that wait for an earlier one, by number.
@@ -189,6 +191,7 @@ impl Peer {
             snapshot: None,
             records,
             last_stop,
+            differing: Vec::new(),
             undecoded: VecDeque::new(),
             decoded: BTreeMap::new(),
             parts_read: 0,
@@ -320,6 +323,16 @@ impl Peer {
         self.continue_loading();
     }
 
+    /// Compares the machines with their record, if the replay has just reached it.
+    pub(super) fn compare_with_record(&mut self) {
+        if let Some(start) = &mut self.start
+            && let Some(stop) = &start.last_stop
+            && stop.zxid == self.core.state.applied
+        {
+            start.differing = stop.differing(&self.core.state.machines);
+        }
+    }
+
     /// Ends the start if the whole log is replayed.
     pub(super) fn continue_loading(&mut self) {
         let Some(start) = self.start.as_mut().filter(|start| start.snapshot.is_none() && !self.halted) else {
@@ -329,7 +342,9 @@ impl Peer {
             return start.loading.skip_to(applied);
         }
         let location = std::mem::take(&mut start.records.location);
-        let difference = start.last_stop.take().and_then(|stop| self.check_replay(&stop, location));
+        let differing = std::mem::take(&mut start.differing);
+        let difference =
+            start.last_stop.take().and_then(|stop| self.check_replay(stop.zxid, differing, location));
         if self.halted {
             return;
         }

@@ -117,7 +117,7 @@ pub(super) fn hash_fields<T: Serialize + DeserializeOwned>(
     Some(hashes)
 }
 
-/// Returns whether a state has a plain form of at most [`SMALL`] bytes. The state must have passed [`inspect`].
+/// Returns whether a state has a plain form of at most [`SMALL`] bytes. Needs a [large stack](on_large_stack).
 pub(super) fn is_small(state: &impl Serialize) -> bool {
     rmp_serde::encode::write_named(&mut LimitedSink { left: SMALL }, state).is_ok()
 }

@@ -12,13 +12,29 @@ use parking_lot::Mutex;
 use super::{Completion, Driver};
 use crate::load::Throttle;
 use crate::machine::{MachineStatus, MachineTask, Machines, QueryTime};
-use crate::types::Now;
+use crate::types::{Now, Time, Zxid};
 
 /// How long a task takes in a simulator, by default.
 const SIMULATED_TASK: Duration = Duration::from_millis(30);
 
 /// The shortest time between two checks of the machines.
 const CHECK_INTERVAL: Duration = Duration::from_secs(10);
+
+/// The shortest and the longest time between two records of machines that keep changing. After a crash, the record lacks the commands
+/// of about this long.
+const RECORD_INTERVALS: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(10));
+
+/// Within those bounds, the interval is this many times as long as the hashing took.
+const RECORD_PAUSE: u32 = 100;
+
+/// The last record of the machines that this process has made.
+#[derive(Default)]
+pub(super) struct MachineRecord {
+    digest: u64,
+    next_at: Time,
+    /// The record and its zxid, while the log on the disk ends earlier. A start would ignore it, so it must not replace the last one yet.
+    unsaved: Option<(Zxid, Bytes)>,
+}
 
 /// The status of each machine at the last check.
 #[derive(Default)]
@@ -51,6 +67,36 @@ impl Driver {
             });
         }
         any
+    }
+
+    /// Records the machines if they have changed, so that the start after a crash can verify its replay. Returns whether it saved a record.
+    pub(super) fn record_machines(&mut self, now: Now) -> bool {
+        if now.time >= self.machine_record.next_at && self.machine_record.unsaved.is_none() {
+            self.hash_changed_machines(now);
+        }
+        let is_durable = |(zxid, _): &mut (Zxid, Bytes)| self.peer.is_durable(*zxid);
+        let Some((_, record)) = self.machine_record.unsaved.take_if(is_durable) else { return false };
+        self.call_storage(now, "saving the record of the state machines", |storage| async move {
+            if let Err(error) = storage.save_last_stop(record).await {
+                // If the disk has failed or is full, the next write to the log reports it.
+                tracing::debug!(%error, "the record of the state machines could not be saved");
+            }
+            Ok(Completion::Done)
+        });
+        true
+    }
+
+    fn hash_changed_machines(&mut self, now: Now) {
+        let digest = self.peer.machines_digest();
+        if digest != self.machine_record.digest
+            && let Some(record) = self.peer.record_small_machines()
+        {
+            self.machine_record.digest = digest;
+            self.machine_record.unsaved = Some((self.peer.state().applied(), record));
+        }
+        let (shortest, longest) = RECORD_INTERVALS;
+        let took = self.clock.now().time.since(now.time);
+        self.machine_record.next_at = now.time + (took * RECORD_PAUSE).clamp(shortest, longest);
     }
 
     /// Begins to hash the machines for the record of this stop, if it needs one.

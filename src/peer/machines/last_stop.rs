@@ -1,4 +1,4 @@
-//! Records the machines at a clean stop, and holds the next start to that [record](LastStop).
+//! Records the machines, and holds the next start to that [record](LastStop).
 //!
 //! If the replay differs, either this build or the one before is wrong. So the server does not vote until a leader has synchronised it,
 //! and its state counts for nothing until a quorum of others has [confirmed](super::startup) it.
@@ -6,6 +6,7 @@
 use bytes::Bytes;
 
 use crate::machine::{LastStop, MachineError};
+use crate::types::Zxid;
 
 use super::super::Peer;
 
@@ -22,26 +23,42 @@ impl Peer {
         Some(state.machines.record_stop(self.ensemble_id().filter(|_| has_served)?, state.applied))
     }
 
-    /// Extends the [replay](Self::replay) to the last stop, whose zxid the peer must know to be committed.
+    /// Returns the same record for a running peer, if its machines are small enough to be hashed within a step.
+    pub(crate) fn record_small_machines(&self) -> Option<Bytes> {
+        let hash = self.record_stop()?;
+        if self.core.state.machines.are_small() { hash() } else { None }
+    }
+
+    /// Returns whether the log on the disk has reached this committed zxid.
+    pub(crate) fn is_durable(&self, zxid: Zxid) -> bool {
+        zxid <= self.core.protocol.zab().durable_tip()
+    }
+
+    /// Returns a number that changes with each call that may change a machine.
+    pub(crate) fn machines_digest(&self) -> u64 {
+        self.core.state.machines.digest()
+    }
+
+    /// Extends the [replay](Self::replay) to the record, whose zxid the peer must know to be committed.
     pub(in crate::peer) fn replay_until(&mut self, stop: &LastStop) {
         self.core.protocol.skip_deliveries(stop.zxid);
         self.keeper.extend_replay(stop.zxid);
     }
 
-    /// Compares the replayed machines with the last stop. Returns how they differ, if they do.
+    /// Handles the machines that differed from the record when the replay passed its `zxid`. Returns the error, if it counts.
     pub(in crate::peer) fn check_replay(
         &mut self,
-        stop: &LastStop,
+        zxid: Zxid,
+        names: Vec<String>,
         location: String,
     ) -> Option<MachineError> {
         let startup = &mut self.keeper.comparison.startup;
         // A server that has passed over a command needs its verdict anyway.
-        if startup.unconfirmed_error().is_some() || self.core.state.applied != stop.zxid {
+        if names.is_empty() || startup.unconfirmed_error().is_some() {
             return None;
         }
-        let names = Some(stop.differing(&self.core.state.machines)).filter(|names| !names.is_empty())?;
-        let error = MachineError::ReplayDiffers { names, zxid: stop.zxid, location };
-        startup.doubt(error.clone(), stop.zxid);
+        let error = MachineError::ReplayDiffers { names, zxid, location };
+        startup.doubt(error.clone(), zxid);
         if self.core.protocol.zab().quorum().is_reached(|voter| voter == self.core.config.server) {
             self.halt(error.clone().into());
         } else {

@@ -54,7 +54,7 @@ pub(in crate::peer) enum Reason {
     /// There is no leader, and the data of other servers is in the way.
     #[error("{1} ({0})")]
     OtherData(MissingVoters, EnsembleProblem),
-    /// There is no leader, and this server does not vote, because its machines differ from their last stop.
+    /// There is no leader, and this server does not vote, because its machines differ from their record.
     #[error("{0}")]
     ReplayDiffers(MachineError),
     #[error("the server is still loading its data, or its disk is not responding")]

@@ -1,4 +1,4 @@
-//! The files with the records of acknowledgements and of the last stop. Each is one frame of [`codec`], overwritten in place. These
+//! The files with the records of acknowledgements and of the machines. Each is one frame of [`codec`], overwritten in place. These
 //! records are only hints, so a corrupt file is treated as an empty record. A missing file is different, because an operator has deleted it.
 
 use std::io;

@@ -9,7 +9,7 @@
 //! | `conflict` | explains why this history contradicts that of the quorum; the storage cannot be recovered until a person removes this file |
 //! | `removed-<zxid>-<zxid>` | entries that were removed from the log because a leader did not have them; the last eight files are kept |
 //! | `acknowledged` | how far each voter has acknowledged; shows that the end of the log is lost, but may be missing |
-//! | `last-stop` | the hashes of the host's machines at the last clean stop; only with machines, and may be missing |
+//! | `last-stop` | the hashes of the host's machines at a recent zxid; only with machines, and may be missing |
 //! | `skipped` | the transactions that an operator has kept from the host's machines; usually missing |
 //! | `snapshot.new`, `control.new`, `skipped.new` | unfinished files |
 //! | `*.format-1` | the files of 0.1.0, kept after their conversion and no longer read |

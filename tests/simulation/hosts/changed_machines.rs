@@ -1,4 +1,4 @@
-//! New builds of a machine, on servers that have stopped cleanly.
+//! New builds of a machine, on servers that have stopped, were killed, or were restored.
 
 use std::sync::Arc;
 
@@ -104,6 +104,20 @@ impl Service {
         }
     }
 
+    /// Asserts that no server serves, and that the first one says how to accept its replay.
+    async fn assert_refused(&self) {
+        let first = &self.replicas[0];
+        if self.replicas.len() == 1 {
+            return assert!(first.error().await.to_string().contains(RECORD));
+        }
+        self.world.sleep(seconds(30)).await;
+        for replica in &self.replicas {
+            assert!(!replica.node().await.is_ready().await.unwrap());
+        }
+        let problems = format!("{:?}", first.node().await.problems().await.unwrap());
+        assert!(problems.contains(RECORD), "{problems}");
+    }
+
     /// Keeps the simulator from reporting the wrong state, which the servers must find by themselves.
     fn expect_faulty_builds(&self) {
         self.replicas.iter().for_each(|replica| replica.host.set_faulty_build(true));
@@ -162,6 +176,25 @@ fn only_voter_refuses_a_changed_apply_and_changes_no_file_until_the_record_is_de
         service.start_all(with::<Doubled>);
         service.assert_total(100).await;
     });
+}
+
+#[test]
+fn changed_apply_is_noticed_after_all_servers_were_killed() {
+    for voters in [1, 3] {
+        check(0..2, async |world| {
+            let service = Service::start(&world, voters).await;
+            world.sleep(seconds(2)).await;
+            // The replay must continue beyond the record.
+            for _ in 0..20 {
+                service.replicas[0].client().await.put("/other", vec![0; 100_000]).await.unwrap();
+            }
+            service.expect_faulty_builds();
+            service.start_all(with::<Doubled>);
+            service.assert_refused().await;
+            service.start_all(with::<Points>);
+            service.assert_total(50).await;
+        });
+    }
 }
 
 #[test]
