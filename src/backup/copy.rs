@@ -1,9 +1,12 @@
 //! Writes old data into any empty storage, as the copy from which a new ensemble is bootstrapped.
 
+use bytes::Bytes;
+
 use super::lineage::LineageReader;
 use super::{BackupError, FoundingOptions};
 
 use crate::consensus::epoch_by_clock;
+use crate::machine::LastStop;
 use crate::node::StatePart;
 use crate::storage::{Storage, StorageError};
 use crate::types::hash::xxh3_seeded;
@@ -103,14 +106,19 @@ impl CopyWriter {
         }
     }
 
-    /// Completes the copy of a backup or of a survivor.
+    /// Completes the copy of a backup or of a survivor. Its first start verifies the replay against the record `machines`.
     pub(super) async fn finish_restore(
         self,
         storage: &dyn Storage,
         epoch: Epoch,
         founding: &FoundingOptions,
+        machines: Option<Bytes>,
     ) -> Result<(), BackupError> {
+        let record = machines.and_then(|record| LastStop::for_copy(&record, self.id(OldSessions::End)));
         let batch = self.finish(storage, epoch, founding, OldSessions::End)?;
+        if let Some(record) = record {
+            storage.save_last_stop(record).await?;
+        }
         Ok(storage.write(batch).await?)
     }
 

@@ -2,6 +2,7 @@ use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use bytes::Bytes;
 use futures::FutureExt as _;
 
 use super::copy::{CopyWriter, OldSessions, check_min_epoch, is_unused};
@@ -93,12 +94,14 @@ pub(crate) async fn restore_recovered(
     let old_leases = OldLeases::begin(founding)?;
     let (facts, mut records) =
         thread.run(async move { Ok((check(&backup)?, record::open(&backup)?)) }).await?;
+    let machines = records.machines();
     while let (Some(part), rest) = thread.run(async move { Ok((records.next()?, records)) }).await? {
         records = rest;
         copy.add(storage, part).await?;
     }
     old_leases.wait().await;
-    copy.finish_restore(storage, facts.epoch, &founding.clone().epoch_seen_at(facts.started)).await?;
+    copy.finish_restore(storage, facts.epoch, &founding.clone().epoch_seen_at(facts.started), machines)
+        .await?;
     Ok(facts)
 }
 
@@ -116,7 +119,7 @@ fn restore_records(
     }
     old_leases.block();
     let facts = records.facts();
-    ensemble.finish_restore(facts.epoch, &founding.clone().epoch_seen_at(facts.started))
+    ensemble.finish_restore(facts.epoch, &founding.clone().epoch_seen_at(facts.started), records.machines())
 }
 
 /// Like [`restore_with`], for a backup in memory. It is not checked in advance.
@@ -210,8 +213,13 @@ impl NewEnsemble {
         Ok(complete(self.storage.write(batch))?)
     }
 
-    pub(super) fn finish_restore(self, epoch: Epoch, founding: &FoundingOptions) -> Result<(), BackupError> {
-        complete(self.copy.finish_restore(&self.storage, epoch, founding))
+    pub(super) fn finish_restore(
+        self,
+        epoch: Epoch,
+        founding: &FoundingOptions,
+        machines: Option<Bytes>,
+    ) -> Result<(), BackupError> {
+        complete(self.copy.finish_restore(&self.storage, epoch, founding, machines))
     }
 
     pub(super) fn add(&mut self, part: StatePart) -> Result<(), BackupError> {

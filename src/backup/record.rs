@@ -3,7 +3,7 @@
 //!
 //! | records | each contains |
 //! |---|---|
-//! | one | the [`BackupFacts`] |
+//! | one | the [`BackupFacts`], and the [record of the machines](crate::machine::LastStop) if there is one |
 //! | any number | a chunk of a snapshot of the state |
 //! | any number | entries of the log after the snapshot |
 //! | one | the end |
@@ -12,6 +12,7 @@ use std::fmt;
 use std::io::{self, BufReader, Read};
 use std::path::Path;
 
+use base64::prelude::{BASE64_STANDARD, Engine as _};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
@@ -26,6 +27,10 @@ use crate::types::{ClusterId, EnsembleId, EntryId, Epoch, LogEntry, SnapshotChun
 const NAME: &[u8; 7] = b"QRTBAK\0";
 /// The version of the format.
 const VERSION: u8 = 1;
+
+/// Follows the text of the stored `version`, with the record of the machines in Base64. The format has no other room for that record,
+/// and a new format would keep 0.2.0 from restoring the backups that were saved before a rollback.
+const MACHINES: &str = "+machines:";
 
 /// The metadata of a backup, stored in its first record.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -75,6 +80,14 @@ pub(super) fn magic() -> Vec<u8> {
     [&NAME[..], &[VERSION]].concat()
 }
 
+/// Returns the first record of a backup.
+pub(super) fn first(mut facts: BackupFacts, machines: Option<Bytes>) -> Record {
+    if let Some(machines) = machines {
+        facts.version = format!("{}{MACHINES}{}", facts.version, BASE64_STANDARD.encode(machines));
+    }
+    Record::Facts(facts)
+}
+
 /// Returns the frame of a record.
 pub(super) fn encode(record: &Record) -> Result<Bytes, BackupError> {
     codec::encode_frame(record)
@@ -86,6 +99,7 @@ pub(super) struct RecordReader<R> {
     input: R,
     offset: u64,
     facts: BackupFacts,
+    machines: Option<Bytes>,
     /// The zxid and the offset that the next snapshot chunk must have. `None` before the first chunk and after the
     /// last.
     snapshot: Option<(Zxid, u64)>,
@@ -110,10 +124,23 @@ impl<R: Read> RecordReader<R> {
         }
         let mut offset = magic.len() as u64;
         match read(&mut input, &mut offset)? {
-            Record::Facts(facts) => {
+            Record::Facts(mut facts) => {
                 UnsupportedLevel::check(facts.feature_level, LEVELS)?;
-                let (snapshot, tip, last) = (None, Zxid::ZERO, None);
-                Ok(Self { input, offset, facts, snapshot, tip, last, is_complete: false })
+                let mut machines = None;
+                if let Some((version, record)) = facts.version.split_once(MACHINES) {
+                    machines = BASE64_STANDARD.decode(record).ok().map(Bytes::from);
+                    facts.version = version.to_owned();
+                }
+                Ok(Self {
+                    input,
+                    offset,
+                    facts,
+                    machines,
+                    snapshot: None,
+                    tip: Zxid::ZERO,
+                    last: None,
+                    is_complete: false,
+                })
             }
             _ => Err(damaged(magic.len() as u64, "the backup's metadata is missing")),
         }
@@ -121,6 +148,11 @@ impl<R: Read> RecordReader<R> {
 
     pub(super) fn facts(&self) -> &BackupFacts {
         &self.facts
+    }
+
+    /// Returns the record of the machines, if the backup has one.
+    pub(super) fn machines(&self) -> Option<Bytes> {
+        self.machines.clone()
     }
 
     /// Returns the next part of the state, or `None` at the end of a complete backup.

@@ -2,9 +2,9 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use super::record::{Record, encode, magic};
+use super::record::{Record, encode, first, magic};
 use super::scratch::ScratchFileSystem;
-use super::survivor::{damage_of, reader_of};
+use super::survivor::{damage_of, machines_of, reader_of};
 use super::{BackupError, BackupFacts, BackupFile, Survivor, disk};
 
 use crate::node::StatePart;
@@ -100,7 +100,8 @@ async fn save(
         let mut backup = BackupFile::create(file)?;
         backup.write(&magic()).map(|()| backup)
     };
-    let facts = Record::Facts(facts(storage, found, cluster).await?);
+    let machines = machines_of(storage, found).await;
+    let facts = first(facts(storage, found, cluster).await?, machines);
     let (mut backup, mut reader) =
         (add(disk::off_the_executor(begin).await?, facts).await?, reader_of(found));
     while let Some(part) = reader.next(storage).await.map_err(BackupError::of_reading)? {

@@ -85,7 +85,8 @@ impl BackupSchedule {
 
     /// Makes one attempt, and reports its result. Returns the time until the next one, or `None` if the server has stopped.
     async fn step(self: Arc<Self>, node: Node) -> Option<Duration> {
-        if !node.status().await.ok()?.serving {
+        // Until a leader has verified its machines, its backup would lack their record.
+        if node.why_not_serving().await.ok()?.is_some() {
             return Some(SERVING_CHECK_INTERVAL);
         }
         let (state, interval) = (Arc::clone(node.host_state()), self.interval);

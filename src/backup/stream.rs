@@ -8,7 +8,7 @@ use futures::stream::{self, BoxStream};
 use futures::{Stream, StreamExt as _};
 
 use super::disk::DiskThread;
-use super::record::{Record, encode, magic};
+use super::record::{Record, encode, first, magic};
 use super::{BackupError, BackupFacts, BackupFile};
 
 use crate::node::{Node, StateReader};
@@ -50,7 +50,7 @@ impl Node {
             feature_level: state.status.feature_level,
             version: env!("CARGO_PKG_VERSION").to_owned(),
         };
-        let start = (self.clone(), NextPart::Facts(facts.clone(), state.reader));
+        let start = (self.clone(), NextPart::First(first(facts.clone(), state.machine_record), state.reader));
         let thread = DiskThread::for_clock(&*self.clock());
         Ok(Backup { facts, bytes: stream::try_unfold(start, encode_next).boxed(), thread })
     }
@@ -103,7 +103,7 @@ impl fmt::Debug for Backup {
 
 /// The part of the file to encode next.
 enum NextPart {
-    Facts(BackupFacts, StateReader),
+    First(Record, StateReader),
     State(StateReader),
     Nothing,
 }
@@ -113,9 +113,9 @@ async fn encode_next(
     (node, next): (Node, NextPart),
 ) -> Result<Option<(Bytes, (Node, NextPart))>, BackupError> {
     let (bytes, next) = match next {
-        NextPart::Facts(facts, reader) => {
+        NextPart::First(record, reader) => {
             let mut bytes = BytesMut::from(&magic()[..]);
-            bytes.extend_from_slice(&encode(&Record::Facts(facts))?);
+            bytes.extend_from_slice(&encode(&record)?);
             (bytes.freeze(), NextPart::State(reader))
         }
         NextPart::State(reader) => {

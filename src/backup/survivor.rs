@@ -1,16 +1,20 @@
 use std::fmt;
 use std::sync::Arc;
 
+use bytes::Bytes;
+use futures::FutureExt as _;
+
 use super::copy::check_min_epoch;
 use super::new_ensemble::complete;
 use super::old_leases::OldLeases;
 use super::scratch::ScratchFileSystem;
 use super::{BackupError, FoundingOptions, NewEnsemble};
 
+use crate::machine::LastStop;
 use crate::node::StateReader;
 use crate::quorum::Quorum;
 use crate::storage::fs::FileSystem;
-use crate::storage::{FileStorage, FileStorageOptions, IfEmpty, RecoveryPolicy, Storage as _, StorageError};
+use crate::storage::{FileStorage, FileStorageOptions, IfEmpty, RecoveryPolicy, Storage, StorageError};
 use crate::types::{DiskState, Epoch, Recovered, Zxid};
 
 /// The data of a stopped server whose ensemble has lost its majority for good. The data is only read, never changed.
@@ -107,7 +111,8 @@ impl Survivor {
             ensemble.add(part)?;
         }
         old_leases.block();
-        ensemble.finish_restore(self.found.accepted_epoch, founding)
+        let machines = machines_of(&self.storage, &self.found).now_or_never().flatten();
+        ensemble.finish_restore(self.found.accepted_epoch, founding, machines)
     }
 }
 
@@ -125,6 +130,11 @@ impl fmt::Debug for Survivor {
 /// Returns a reader for all data of the storage that has reported `found`.
 pub(super) fn reader_of(found: &Recovered) -> StateReader {
     StateReader::new(found.snapshot, found.tip(), None)
+}
+
+/// Returns the storage's record of its machines, if that belongs to the data in `found`.
+pub(super) async fn machines_of(storage: &dyn Storage, found: &Recovered) -> Option<Bytes> {
+    storage.last_stop().await.filter(|record| LastStop::decode(record, found).is_some())
 }
 
 pub(super) fn damage_of(found: &Recovered) -> Option<&str> {

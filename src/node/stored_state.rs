@@ -1,5 +1,7 @@
 use std::sync::Arc;
 
+use bytes::Bytes;
+
 use crate::peer::Status;
 use crate::storage::{Storage, StorageError};
 use crate::types::{EnsembleId, LogEntry, SnapshotChunk, WallTime, Zxid};
@@ -14,6 +16,8 @@ pub(crate) struct StoredState {
     pub(crate) ensemble: EnsembleId,
     /// The status of the server. `reader` returns the state at `status.applied`.
     pub(crate) status: Status,
+    /// The record of the machines in that state, if they are small.
+    pub(crate) machine_record: Option<Bytes>,
     /// When the state was captured.
     pub(crate) at: WallTime,
 }

@@ -48,7 +48,7 @@ const SHALLOW: usize = 64;
 const LONG: usize = 1 << 16;
 
 /// Up to this length in bytes, a state is cheap enough to encode at every comparison.
-const SMALL: usize = 1 << 20;
+pub(super) const SMALL: usize = 1 << 20;
 
 /// Room for most values, in bytes.
 const USUAL_LEN: usize = 128;

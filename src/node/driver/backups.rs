@@ -94,7 +94,8 @@ impl Driver {
         let snapshot = self.peer.newest_snapshot();
         let kept = self.backups.begin(now.time, snapshot.unwrap_or_default());
         let reader = StateReader::new(snapshot, status.applied, Some(kept));
-        Some(StoredState { reader, ensemble, status, at: now.wall })
+        let machine_record = self.peer.record_small_machines();
+        Some(StoredState { reader, ensemble, status, machine_record, at: now.wall })
     }
 
     /// Reads the next part of a backup.

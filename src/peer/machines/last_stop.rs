@@ -24,7 +24,7 @@ impl Peer {
     }
 
     /// Returns the same record for a running peer, if its machines are small enough to be hashed within a step.
-    pub(crate) fn record_small_machines(&self) -> Option<Bytes> {
+    pub(crate) fn record_small_machines(&mut self) -> Option<Bytes> {
         let hash = self.record_stop()?;
         if self.core.state.machines.are_small() { hash() } else { None }
     }

@@ -11,9 +11,10 @@ use super::Place;
 
 static MAY_HASH: AtomicBool = AtomicBool::new(false);
 
-/// A sum that cannot be hashed until the test allows it, if it `IS_SLOW`.
+/// A sum in a large state. If it `IS_SLOW`, it cannot be hashed until the test allows it.
 #[derive(Clone, Default, Serialize, Deserialize)]
 struct Sum<const IS_SLOW: bool> {
+    padding: String,
     #[serde(serialize_with = "write::<IS_SLOW, _>")]
     sum: u64,
 }
@@ -33,6 +34,7 @@ impl<const IS_SLOW: bool> Machine for Sum<IS_SLOW> {
     type Answer = ();
 
     fn apply(&mut self, more: u64, _: &Context) -> u64 {
+        self.padding = " ".repeat(2 << 20);
         self.sum += more;
         self.sum
     }

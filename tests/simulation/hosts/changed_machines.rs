@@ -4,10 +4,14 @@ use std::sync::Arc;
 
 use futures::future::join_all;
 use parking_lot::Mutex;
+use quorate::backup::{self, FoundingOptions, Survivor};
+use quorate::hooks::restore_from_bytes;
 use quorate::machine::{Context, Machine, Machines};
 use quorate::peer::{Ensemble, PeerConfig};
+use quorate::storage::{FileStorageOptions, IfEmpty};
 use quorate::{ClusterId, Server, ServerBuilder, ServerId};
 use quorate_sim::World;
+use quorate_sim::disk::SimDisk;
 use serde::{Deserialize, Serialize};
 
 use super::support::{Replica, check, seconds};
@@ -188,6 +192,43 @@ fn changed_apply_is_noticed_after_all_servers_were_killed() {
             for _ in 0..20 {
                 service.replicas[0].client().await.put("/other", vec![0; 100_000]).await.unwrap();
             }
+            service.expect_faulty_builds();
+            service.start_all(with::<Doubled>);
+            service.assert_refused().await;
+            service.start_all(with::<Points>);
+            service.assert_total(50).await;
+        });
+    }
+}
+
+#[test]
+fn changed_apply_is_noticed_after_a_restore_of_a_backup_a_rescue_or_a_survivor() {
+    for (voters, source) in [(1, "backup"), (3, "backup"), (1, "rescue"), (1, "survivor")] {
+        check(0..1, async |world| {
+            let service = Service::start(&world, voters).await;
+            world.sleep(seconds(2)).await;
+            let first = &service.replicas[0];
+            let save = async move |server: Server| {
+                match source {
+                    "backup" => drop(server.node().backup().await.unwrap().save("saved").await.unwrap()),
+                    _ => drop(backup::rescue("data", "saved").await.unwrap()),
+                }
+                (Some(server), ())
+            };
+            first.take(save).await;
+            let (saved, old) = (first.host.disk(".").contents("saved").unwrap(), SimDisk::new());
+            first.host.crash();
+            old.swap(&first.host.disk("data"));
+            service.replicas.iter().for_each(|replica| replica.host.wipe_disk());
+
+            let into = Arc::new(first.host.disk("data"));
+            let options = FileStorageOptions::new(ClusterId::new(1), ServerId::new(1), IfEmpty::Refuse);
+            let founding = FoundingOptions::default().session_max(seconds(0));
+            match source {
+                "survivor" => Survivor::open(Arc::new(old), &options).unwrap().recover_with(into, &founding),
+                _ => restore_from_bytes(&saved, into, &options, &founding),
+            }
+            .unwrap();
             service.expect_faulty_builds();
             service.start_all(with::<Doubled>);
             service.assert_refused().await;
