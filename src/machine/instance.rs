@@ -120,11 +120,15 @@ pub(crate) fn panic_message(panic: &(dyn Any + Send)) -> &str {
     message.unwrap_or("no message")
 }
 
-/// Decodes the state in a snapshot, which another build may have saved. Fails if that would drop any data.
-pub(super) fn decode_snapshot<M: Machine>(bytes: &[u8]) -> Result<Box<dyn Instance>, Failure> {
+/// Decodes the state in a snapshot, which another build may have saved. Fails if that would drop any data. `content` is the hash of the
+/// saved state, if the snapshot has it.
+pub(super) fn decode_snapshot<M: Machine>(
+    bytes: &[u8],
+    content: Option<u64>,
+) -> Result<Box<dyn Instance>, Failure> {
     let state = guarded(|| encoding::decode::<M>(bytes))??;
     // A `Serialize` that panics is reported at the next snapshot.
-    match guarded(|| encoding::lost_name(&state, bytes)) {
+    match guarded(|| encoding::lost_name(&state, bytes, content)) {
         Ok(Some(name)) => Err(format!(
             "the snapshot has data in `{name}`, which this build would drop. Keep that field in the type"
         )),

@@ -49,7 +49,7 @@ pub(crate) use instance::{Decoded, Rules};
 pub(crate) use last_stop::LastStop;
 pub(crate) use program::{Offer, Program, Step};
 pub(crate) use second_copy::Copies;
-pub(crate) use snapshot::{Restoring, Unrestorable, empty_section};
+pub(crate) use snapshot::{Contents, Restoring, SavedMachines, Unrestorable, empty_section};
 pub(crate) use task::{EncodedStates, Encoding, SecondCopies, TaskResult, Unsaved};
 
 pub use error::MachineError;

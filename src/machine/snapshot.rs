@@ -34,6 +34,17 @@ impl Header {
     }
 }
 
+/// The hash of each machine's content, in the order of their names, or `None` for a state that cannot be hashed.
+pub(crate) type Contents = Vec<Option<u64>>;
+
+/// What a snapshot has of the machines.
+#[derive(Clone, Debug)]
+pub(crate) struct SavedMachines {
+    pub(crate) section: Bytes,
+    /// The section has no room for these, so the snapshot stores them at its end.
+    pub(crate) contents: Contents,
+}
+
 /// Writes the section of the machines.
 pub(super) struct Section(BytesMut);
 
@@ -69,6 +80,8 @@ pub(crate) fn empty_section() -> Bytes {
 pub(crate) struct Restoring {
     count: Option<u64>,
     machines: Vec<(Header, Vec<u8>)>,
+    /// Empty for a snapshot that has no hashes.
+    pub(crate) contents: Contents,
 }
 
 /// Why the section of the machines cannot be restored.
@@ -101,10 +114,12 @@ impl Restoring {
     /// Decodes the states, which are at `zxid`.
     pub(crate) fn finish(self, program: &Machines, zxid: Zxid) -> Result<Installed, MachineError> {
         let mut installed = Installed::new(program);
+        let mut contents = self.contents.into_iter();
         for (header, bytes) in self.machines {
             let definition = program.find(&header.name, header.version).ok_or_else(|| missing(&header))?;
             let Header { name, version, history, sessions, .. } = header;
-            let state = (definition.decode)(&bytes).map_err(failed(&name, zxid, "decoded"))?;
+            let state = (definition.decode)(&bytes, contents.next().flatten())
+                .map_err(failed(&name, zxid, "decoded"))?;
             installed.saved_len += bytes.len() as u64;
             installed.slots.insert(name, Slot { sessions, ..Slot::new(version, state, history, program) });
         }

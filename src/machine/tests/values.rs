@@ -190,8 +190,10 @@ fn restored(installed: &mut Installed, program: &Machines) -> Option<Installed> 
         panic!()
     };
     let TaskResult::Encoded(states) = next.run().result else { panic!() };
-    let (section, mut restoring) = (states.section?.ok()?, Restoring::default());
-    let mut rest = &section[..];
+    let saved = states.section?.ok()?;
+    let mut restoring = Restoring::default();
+    restoring.contents = saved.contents;
+    let mut rest = &saved.section[..];
     while let Some(record) = codec::next_record(&mut rest).unwrap() {
         assert!(restoring.add(record, program).is_ok());
     }
@@ -245,7 +247,7 @@ fn snapshot_may_lose_only_fields_without_data() {
     let lost = |more: serde_json::Value| {
         let saved = serde_json::json!({"names": {"a": 1, "b": 0, "c": 3}, "more": more});
         let bytes = rmp_serde::to_vec_named(&saved).unwrap();
-        lost_name(&decode::<Known>(&bytes).unwrap(), &bytes)
+        lost_name(&decode::<Known>(&bytes).unwrap(), &bytes, None)
     };
     for empty in ["null", "false", "0", "0.0", r#""""#, "[]", "{}", r#"{"count": 0, "inner": {"list": []}}"#]
     {

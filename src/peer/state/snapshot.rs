@@ -6,6 +6,7 @@
 //! | from feature level 4: several | the host's machines: `machine/snapshot` |
 //! | as many as the header says | a node, and its ACL if no earlier node has the same one: `tree/record` |
 //! | all others | a session, or the answer to one of its writes: `SessionRecord` in `session/snapshot` |
+//! | with machines, usually one | the hashes of their contents: [`contents_record`] |
 //!
 //! Empty records after the header are padding for chunks that would otherwise be empty.
 //!
@@ -20,10 +21,14 @@ use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
 use crate::codec::{self, CodecError};
-use crate::machine::{MachineError, Machines, Restoring, Unrestorable, empty_section};
-use crate::session::Sessions;
+use crate::machine::{
+    Contents, MachineError, Machines, Restoring, SavedMachines, Unrestorable, empty_section,
+};
+use crate::session::{RecordedAnswer, SessionRecord, Sessions};
 use crate::tree::{DecodedNode, TreeRestore};
-use crate::types::{Lineage, SnapshotChunk, VersionRange, Zxid};
+use crate::types::{
+    Encoded, Lineage, NumberedRequest, RequestId, SessionId, SnapshotChunk, VersionRange, WriteResult, Zxid,
+};
 
 use super::super::comparison::Digest;
 use super::super::levels::MACHINES_LEVEL;
@@ -59,6 +64,18 @@ pub(crate) fn lineage_of_snapshot(mut head: &[u8]) -> Option<Lineage> {
     Some(codec::decode::<Header>(codec::next_record(&mut head).ok()??).ok()?.lineage)
 }
 
+/// Returns the record with the hashes of the machines. It has the form of an answer to no session, which 0.2.0 ignores, so it needs no
+/// new feature level.
+fn contents_record(contents: &Contents) -> Option<SessionRecord> {
+    let none = RequestId::default();
+    let reply = Encoded { bytes: codec::encode(contents).ok()?, hash: 0 };
+    Some(SessionRecord::Answer {
+        session: SessionId::NONE,
+        request: NumberedRequest { id: none, acknowledged_below: none },
+        recorded: RecordedAnswer { zxid: Zxid::ZERO, answer: Ok(WriteResult::Replied(reply)) },
+    })
+}
+
 /// Writes the state at one zxid, chunk by chunk, while later transactions are applied.
 #[derive(Debug)]
 pub(super) struct SnapshotWriter {
@@ -69,6 +86,8 @@ pub(super) struct SnapshotWriter {
     has_machines: bool,
     /// The rest of the machines' section, or `None` while a task encodes it.
     machines: Option<Bytes>,
+    /// The record that follows the sessions, until it is written.
+    last_record: Option<SessionRecord>,
 }
 
 impl SnapshotWriter {
@@ -94,6 +113,7 @@ impl SnapshotWriter {
             buffer,
             has_machines,
             machines: (!has_machines).then_some(section),
+            last_record: None,
         }
     }
 
@@ -107,8 +127,8 @@ impl SnapshotWriter {
     }
 
     /// Adds the section that a task has encoded at the zxid of the snapshot.
-    pub(super) fn with_machines(self, section: &Bytes) -> Self {
-        Self { machines: Some(section.clone()), ..self }
+    pub(super) fn with_machines(self, saved: &SavedMachines) -> Self {
+        Self { machines: Some(saved.section.clone()), last_record: contents_record(&saved.contents), ..self }
     }
 
     /// Returns the zxid of the snapshot.
@@ -125,6 +145,9 @@ impl SnapshotWriter {
         let is_complete = machines.is_empty()
             && state.tree.write_snapshot(&mut self.buffer, max)
             && state.sessions.write_snapshot(&mut self.buffer, max);
+        if is_complete && let Some(record) = self.last_record.take() {
+            codec::append_record(&mut self.buffer, |buffer| codec::encode_to(buffer, &record));
+        }
         if self.buffer.is_empty() {
             codec::append_record(&mut self.buffer, |_| {});
         }
@@ -332,7 +355,17 @@ impl StateRestore {
                 self.machines = (level >= MACHINES_LEVEL).then(Restoring::default);
             }
             Some(_) if record.is_empty() => {}
-            Some(_) => self.sessions.add_record(codec::decode(record)?),
+            Some(_) => match (codec::decode(record)?, &mut self.machines) {
+                (
+                    SessionRecord::Answer {
+                        session: SessionId::NONE,
+                        recorded: RecordedAnswer { answer: Ok(WriteResult::Replied(reply)), .. },
+                        ..
+                    },
+                    Some(machines),
+                ) => machines.contents = codec::decode(&reply.bytes)?,
+                (record, _) => self.sessions.add_record(record),
+            },
         }
         Ok(())
     }

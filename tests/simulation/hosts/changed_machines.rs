@@ -1,5 +1,6 @@
 //! New builds of a machine, on servers that have stopped, were killed, or were restored.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use futures::future::join_all;
@@ -12,6 +13,7 @@ use quorate::storage::{FileStorageOptions, IfEmpty};
 use quorate::{ClusterId, Server, ServerBuilder, ServerId};
 use quorate_sim::World;
 use quorate_sim::disk::SimDisk;
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::support::{Replica, check, seconds};
@@ -343,6 +345,74 @@ fn build_that_would_drop_a_field_of_the_snapshot_does_not_start() {
         service.start_all(with::<Points>);
         service.assert_total(200).await;
     });
+}
+
+/// The release after `Points`. The command 0 fills its new field.
+#[derive(Clone, Default, Serialize, Deserialize)]
+struct Extended<T> {
+    total: u64,
+    #[serde(default)]
+    added: T,
+}
+
+trait Added: Clone + Default + Serialize + DeserializeOwned + Send + Sync + 'static {
+    fn filled() -> Self;
+}
+
+impl Added for Option<u32> {
+    fn filled() -> Self {
+        Some(0)
+    }
+}
+
+impl Added for BTreeMap<String, u64> {
+    fn filled() -> Self {
+        [("ann".to_owned(), 0)].into()
+    }
+}
+
+impl<T: Added> Machine for Extended<T> {
+    type Command = u64;
+    type Reply = ();
+    type Query = ();
+    type Answer = u64;
+
+    fn apply(&mut self, points: u64, _: &Context) {
+        self.total += points;
+        if points == 0 {
+            self.added = T::filled();
+        }
+    }
+
+    fn query(&self, (): ()) -> u64 {
+        self.total
+    }
+}
+
+#[test]
+fn rollback_is_refused_only_if_a_new_field_has_data_even_if_its_values_are_zero() {
+    for build in [with::<Extended<Option<u32>>> as Build, with::<Extended<BTreeMap<String, u64>>>] {
+        for is_filled in [false, true] {
+            check(0..1, async |world| {
+                let service = Service::start(&world, 1).await;
+                service.roll(&service.replicas[0], build).await;
+                service.add(u64::from(!is_filled)).await;
+                // A new machine is saved after its first 100 commands.
+                for _ in 0..150 {
+                    service.add(1).await;
+                }
+                world.sleep(seconds(3)).await;
+                service.stop().await;
+                service.start_all(with::<Points>);
+                if is_filled {
+                    let error = service.replicas[0].error().await.to_string();
+                    assert!(error.contains("data in `added`"), "{error}");
+                } else {
+                    service.assert_total(201).await;
+                }
+            });
+        }
+    }
 }
 
 #[test]
