@@ -5,6 +5,7 @@ use futures::FutureExt as _;
 
 use super::steps::*;
 use super::{Case, Harness};
+use crate::storage::StorageError;
 use crate::types::LogOp;
 
 cases![
@@ -36,13 +37,19 @@ async fn the_record_of_a_stop_outlasts_a_restart(harness: &dyn Harness) -> CaseR
     let storage = open_and_recover(harness).await?;
     let records = [50_000, 10].map(|len| Bytes::from(vec![len as u8; len]));
     for record in &records {
-        storage.save_last_stop(record.clone()).await?;
+        match storage.save_last_stop(record.clone()).await {
+            Err(StorageError::Refused(_)) => {
+                return Err(Finding::Skipped(
+                    "a server with state machines needs `save_last_stop` and `last_stop`",
+                ));
+            }
+            saved => saved?,
+        }
     }
     let storage = restart(harness, storage).await;
     recover(&*storage).await?;
-    let advice = "implement `save_last_stop` and `last_stop`, or a changed state machine can go unnoticed";
-    let found = storage.last_stop().await.ok_or(Finding::Skipped(advice))?;
-    expect_eq("whether the record is one that was saved", &records.contains(&found), &true)
+    let is_saved = storage.last_stop().await.is_some_and(|found| records.contains(&found));
+    expect_eq("whether a record that was saved has outlasted the restart", &is_saved, &true)
 }
 
 async fn a_new_store_has_room_and_skips_nothing(harness: &dyn Harness) -> CaseResult {
