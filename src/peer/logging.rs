@@ -74,15 +74,3 @@ pub(super) fn members_differ(server: ServerId, members: &Ensemble) {
          current membership (the `members` field) into this server's configuration"
     );
 }
-
-pub(super) fn verdict(server: ServerId, is_missing: bool) {
-    if is_missing {
-        tracing::warn!(
-            %server,
-            "this server is accepting clients although its state machines have not been verified, because the comparison took \
-             over a minute. It will be compared again, and will stop if its state has diverged"
-        );
-    } else {
-        tracing::info!(%server, "this server's state machines have now been compared with a quorum's");
-    }
-}

@@ -248,6 +248,11 @@ impl LocalComparison {
         self.open.iter().any(|open| open.scope == Scope::Full)
     }
 
+    /// Returns whether a round is waiting for this server to hash its machines.
+    pub(in crate::peer) fn is_hashing(&self) -> bool {
+        self.open.iter().any(|open| matches!(open.own, OwnSummary::Hashing(_)))
+    }
+
     pub(in crate::peer) const fn is_suspect(&self) -> bool {
         self.suspect.is_some()
     }

@@ -19,5 +19,5 @@ mod tasks;
 
 pub(super) use answers::OpenAnswers;
 pub(super) use apply::{Applier, check_program, ends_version};
-pub(super) use startup::{MAX_WAIT, Startup};
+pub(super) use startup::Startup;
 pub(super) use tasks::MachineTasks;

@@ -3,7 +3,7 @@
 use crate::consensus::Founders;
 use crate::election::MissingVoters;
 use crate::machine::MachineError;
-use crate::types::{Now, Time, Zxid};
+use crate::types::{Now, ServerId, Time, Zxid};
 
 use super::super::{EnsembleProblem, Peer, logging};
 use super::not_serving::{NotServing, Progress, Reason};
@@ -35,10 +35,6 @@ impl Peer {
         self.reported_tick = self.serving.next_tick;
         if let Some(members) = self.core.poll_differing_members(now) {
             logging::members_differ(server, &members);
-        }
-        if self.lacks_verdict != self.serves_without_verdict() {
-            self.lacks_verdict = !self.lacks_verdict;
-            logging::verdict(server, self.lacks_verdict);
         }
         let Some(reason) = self.current_reason(now) else {
             self.outage = None;
@@ -79,10 +75,23 @@ impl Peer {
             (_, Some(problem)) => Reason::LargeFramesLost(problem),
             _ if self.serving.lag.is_far() => Reason::FarBehind,
             _ if self.keeper.comparison.startup.is_disputed() => Reason::StateDisputed,
-            _ if self.is_serving() && self.awaits_verdict() => Reason::ComparesMachines,
+            (Some(leader), _) if self.is_serving() && self.awaits_verdict() => {
+                self.why_unverified(now, leader)
+            }
             (Some(leader), _) if leader == self.core.config.server => Reason::Elected,
             (Some(leader), _) => Reason::Joining(leader),
         })
+    }
+
+    fn why_unverified(&self, now: Time, leader: ServerId) -> Reason {
+        let comparison = &self.keeper.comparison;
+        if !comparison.startup.is_overdue(now) {
+            Reason::ComparesMachines
+        } else if comparison.is_hashing() {
+            Reason::HashingOverdue
+        } else {
+            Reason::VerdictOverdue(leader)
+        }
     }
 
     fn why_without_leader(&self, now: Time) -> Reason {

@@ -73,6 +73,17 @@ pub(in crate::peer) enum Reason {
     #[error("this server is waiting for its state machines to be verified against a quorum")]
     ComparesMachines,
     #[error(
+        "this server has waited for over a minute to verify its state machines, and is still hashing its own. It serves once that is \
+         done. If the state is small, check that its `Clone` and `Serialize` return; otherwise give this server more CPU and memory"
+    )]
+    HashingOverdue,
+    #[error(
+        "this server has waited for over a minute for the leader, server {0}, and a quorum of the voters to hash their state machines. \
+         It serves once they have confirmed its state. The leader's log names the slow voters, so give those more CPU and memory; if it \
+         names none after several minutes, restart the leader"
+    )]
+    VerdictOverdue(ServerId),
+    #[error(
         "the state machines of the running servers differ, and no quorum agrees on one state, so this server cannot verify its own. \
          Start the voters that are down. If this server runs a new build, roll it back"
     )]
@@ -150,6 +161,8 @@ impl Reason {
             | Self::VotersLostWrites { .. }
             | Self::AttemptsFail
             | Self::FarBehind
+            | Self::HashingOverdue
+            | Self::VerdictOverdue(_)
             | Self::StateDisputed
             | Self::ReplayDiffers(_) => Some(EnsembleProblem::NotServing { reason: self.to_string() }),
             // These have problems of their own.
@@ -176,7 +189,10 @@ impl NotServing {
             Reason::Elected | Reason::Joining(_) => "synchronising",
             Reason::LargeFramesLost(_) => "large_frames_lost",
             Reason::FarBehind => "far_behind",
-            Reason::ComparesMachines | Reason::StateDisputed => "comparing_machines",
+            Reason::ComparesMachines
+            | Reason::HashingOverdue
+            | Reason::VerdictOverdue(_)
+            | Reason::StateDisputed => "comparing_machines",
         }
     }
 }

@@ -154,17 +154,17 @@ fn promote_starting_observers(program: Program, task_times: [u64; 5]) -> Cluster
 
 #[test]
 fn diverged_observers_do_not_become_a_quorum() {
-    for task_times in [[5, 5, 5, 3, 3], [3, 3, 3, 20, 20]] {
+    for task_times in [[5, 5, 5, 3, 3], [3, 3, 3, 20, 20], [3, 3, 3, 100, 100]] {
         let mut cluster = promote_starting_observers(with::<Careless>, task_times);
-        cluster.run_for(seconds(50));
+        cluster.run_for(seconds(task_times[4] + 30));
         assert_eq!([1, 2, 3, 4, 5].map(|it| cluster.peer(sid(it)).halted), [false, false, false, true, true]);
         assert_eq!(voters(&cluster, 3), list(&[1, 2, 3]));
     }
 }
 
 #[test]
-fn healthy_observers_become_a_quorum_once_both_have_passed_or_they_give_up() {
-    for (task_times, wait) in [([3, 3, 3, 10, 20], 22), ([3, 3, 3, 100, 100], 60)] {
+fn healthy_observers_become_a_quorum_once_both_have_passed() {
+    for (task_times, wait) in [([3, 3, 3, 10, 20], 22), ([3, 3, 3, 100, 100], 102)] {
         let mut cluster = promote_starting_observers(with::<Good>, task_times);
         cluster.run_for(seconds(wait));
         assert_eq!(voters(&cluster, 3), list(&[3, 4, 5]));
@@ -180,18 +180,36 @@ fn hurried_change_waits_for_no_comparison() {
 }
 
 #[test]
-fn server_that_gives_up_waiting_is_compared_again() {
-    for (program, diverges) in [(with::<Good> as Program, false), (with::<Careless>, true)] {
-        let mut cluster = fleet(with::<Good>, [1, 1, 1, 1, 70]);
-        cluster.may_halt = Some(sid(5));
-        begin_start(&mut cluster, 5, program);
-        cluster.run_for(seconds(62));
-        assert!(has_served(&cluster, 5) && cluster.peer(sid(5)).serves_without_verdict());
-        // The server forgets the quorum's summary with its link.
-        add(&mut cluster, 1);
-        cluster.reset_link(sid(5));
-        cluster.run_for(seconds(80));
-        assert_eq!(has_diverged(&cluster), diverges);
-        assert!(!cluster.peer(sid(5)).serves_without_verdict());
+fn server_with_a_slow_comparison_reports_its_wait_and_serves_only_after_the_verdict() {
+    for (task_times, awaited) in [([1, 1, 1, 1, 100], "hashing its own"), ([100, 100, 100, 1, 1], "server 3")]
+    {
+        for (program, diverges) in [(with::<Good> as Program, false), (with::<Careless>, true)] {
+            let mut cluster = fleet(with::<Good>, task_times);
+            cluster.may_halt = Some(sid(5));
+            let reported = |cluster: &Cluster| cluster.peer(sid(5)).problems(cluster.clock());
+            begin_start(&mut cluster, 5, program);
+            cluster.run_for(seconds(50));
+            assert_eq!(reported(&cluster), []);
+            cluster.run_for(seconds(40));
+            assert!(!has_served(&cluster, 5));
+            let found = reported(&cluster);
+            assert!(
+                matches!(&found[..], [EnsembleProblem::NotServing { reason }] if reason.contains(awaited)),
+                "{found:?}"
+            );
+            cluster.run_for(seconds(15));
+            assert_eq!((has_diverged(&cluster), has_served(&cluster, 5)), (diverges, !diverges));
+        }
     }
+}
+
+#[test]
+fn starter_gets_its_verdict_under_load_although_the_followers_are_minutes_slower_than_the_leader() {
+    let mut cluster = fleet(with::<Good>, [200, 200, 1, 1, 1]);
+    begin_start(&mut cluster, 5, with::<Good>);
+    for _ in 0..50 {
+        add(&mut cluster, 1);
+        cluster.run_for(seconds(20));
+    }
+    assert!(has_served(&cluster, 5));
 }

@@ -254,7 +254,7 @@ fn start_of_another_server_shows_only_for_a_small_state_that_it_cannot_be_saved(
 }
 
 #[test]
-fn change_waits_a_minute_before_it_promotes_an_unverified_server() {
+fn change_does_not_promote_an_unverified_server() {
     let mut cluster = fleet(with::<Large>, 3);
     cluster.stop(sid(2));
     cluster.stalled_tasks.push(sid(4));
@@ -266,8 +266,6 @@ fn change_waits_a_minute_before_it_promotes_an_unverified_server() {
     assert_eq!(voters(&cluster, 1), list(&[1, 2, 3]), "only server 1 of the new voters is verified");
 
     cluster.start(sid(2));
-    cluster.run_for(Duration::from_secs(10));
+    cluster.run_for(Duration::from_secs(120));
     assert_eq!(voters(&cluster, 1), list(&[1, 2, 3]), "server 4 is still unverified");
-    cluster.run_for(Duration::from_secs(45));
-    assert_eq!(voters(&cluster, 1), list(&[1, 2, 4]));
 }

@@ -134,7 +134,6 @@ points! {
     WorkerLacksAddress = "a remote worker loses its lock after none of its addresses led to the quorum for too long",
     RunRepeated = "a periodic job repeats a run that has failed or was interrupted",
     ItemConsumed = "a handler of `consume` commits its result",
-    VerdictAfterMaxWait = "a diverged server gives up waiting for its verdict, serves, and halts later",
     ComparisonsTimeOut = "the leader reports that its comparisons of the machines keep timing out",
     ResumptionLogged = "a leader logs the resumption of a session",
     KeptThroughElection = "a client stays connected while its server changes to a different leader",
@@ -170,7 +169,6 @@ impl CoveragePoint {
                 | Self::StopAheadOfDisk
                 // Only worlds of machines reach these.
                 | Self::StartOnlyHashes
-                | Self::VerdictAfterMaxWait
                 | Self::ComparisonsTimeOut
                 // Only worlds of replicas reach these.
                 | Self::CopyRunsBesideOriginal

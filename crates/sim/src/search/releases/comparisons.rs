@@ -19,8 +19,8 @@ use super::rollout::shuffled;
 use crate::search::draws::DrawnSettings;
 use crate::{CoveragePoint, Process, SimServer, Swarm, SwarmReport, World, WorldConfig};
 
-/// How long a starting server waits for its verdict, as the manual states.
-const MAX_WAIT: Duration = Duration::from_secs(60);
+/// How much longer than the leader the others may take for a task, before a comparison times out for the first time.
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// How long elections, synchronisations and membership changes may take.
 const PATIENCE: Duration = Duration::from_secs(30);
@@ -104,7 +104,7 @@ impl Operator {
         self.await_all_ready().await?;
         let process = self.world.process();
         drop(process.spawn(send_commands(self.world.clone(), process.clone(), self.command_interval())));
-        self.demand("no command was executed", MAX_WAIT, async || self.all_have_executed().await).await?;
+        self.demand("no command was executed", TIMEOUT, async || self.all_have_executed().await).await?;
         for _ in 0..if self.longest_task < PATIENCE { 3 } else { 1 } {
             self.try_diverged_build(rng).await?;
         }
@@ -124,14 +124,13 @@ impl Operator {
             true => Machines::new().with::<Forgetful<1>>(NAME),
             false => Machines::new().with::<Forgetful<2>>(NAME),
         };
-        let is_decisive =
-            voters.len() == 3 && diverged.is_subset(&voters) && 6 * self.longest_task < MAX_WAIT;
+        let is_decisive = voters.len() == 3 && diverged.is_subset(&voters) && 6 * self.longest_task < TIMEOUT;
         let absent = voters.difference(&diverged).min_by_key(|_| rng.next_u64());
         let absent = absent.filter(|_| is_decisive && rng.chance(1, 2)).map(|server| self.server(*server));
         absent.iter().for_each(SimServer::crash);
         self.install(&diverged, &build, true);
         if let Some(absent) = absent {
-            world.sleep(MAX_WAIT + PATIENCE).await;
+            world.sleep(TIMEOUT + PATIENCE).await;
             for server in &diverged {
                 if self.is_ready(*server).await {
                     return Err(format!(
@@ -147,7 +146,7 @@ impl Operator {
         world.sleep(self.poll_interval()).await;
         self.await_all_ready().await?;
         // A change outlasts a call that times out. It could otherwise make a quorum of the servers that diverge next.
-        self.demand("a membership change has not ended", MAX_WAIT + PATIENCE, async || {
+        self.demand("a membership change has not ended", self.time_for_comparisons(), async || {
             self.has_fixed_members()
         })
         .await
@@ -177,10 +176,8 @@ impl Operator {
             };
             if rng.chance(1, 2) {
                 let new: Servers = servers.iter().copied().take(voters.len()).collect();
-                // The leader delays a change that lets unverified servers outvote the others, but only as long as they wait themselves.
-                if is_quorum_without(&Servers::new(), &new) || 6 * self.longest_task < MAX_WAIT {
-                    self.change_voters(&new).await;
-                }
+                // The leader delays a change that would let unverified servers outvote the others.
+                self.change_voters(&new).await;
                 continue;
             }
             servers.retain(|it| !diverged.contains(it) && is_quorum_without(&Servers::from([*it]), &voters));
@@ -199,23 +196,19 @@ impl Operator {
         let observers = self.world.servers().into_iter().map(|it| it.id()).filter(|it| !voters.contains(it));
         let members = Ensemble::majority(voters.iter().copied()).with_observers(observers);
         let process = self.world.process();
-        let client = process.client_with(self.world.superuser_options()).with_timeout(MAX_WAIT + PATIENCE);
+        let client = process.client_with(self.world.superuser_options()).with_timeout(TIMEOUT + PATIENCE);
         let _may_fail = client.change_members(MemberChange::replace_all(members)).await;
         process.kill();
     }
 
-    /// Demands that these servers are not ready before `MAX_WAIT`, and that they halt unless comparisons keep timing out.
+    /// Demands that these servers are never ready, and that they halt unless comparisons keep timing out.
     async fn demand_halts(&self, diverged: &Servers) -> Result<(), String> {
         let (world, began) = (&self.world, self.world.now());
-        let mut has_served = false;
         while diverged.iter().any(|server| self.server(*server).is_running()) {
             let waited = world.now().since(began);
             for server in diverged {
                 if self.is_ready(*server).await {
-                    if waited < MAX_WAIT {
-                        return Err(format!("S{server} has diverged, but is ready after {waited:?}"));
-                    }
-                    has_served = true;
+                    return Err(format!("S{server} has diverged, but is ready after {waited:?}"));
                 }
             }
             if self.reports_timeouts().await {
@@ -227,9 +220,6 @@ impl Operator {
                 ));
             }
             world.sleep(self.poll_interval()).await;
-        }
-        if has_served {
-            world.inner().coverage.sometimes(CoveragePoint::VerdictAfterMaxWait);
         }
         Ok(())
     }
@@ -252,7 +242,7 @@ impl Operator {
     async fn await_all_ready(&self) -> Result<(), String> {
         for server in self.world.servers().iter().map(SimServer::id) {
             let what = format!("S{server} is healthy, but not ready");
-            self.demand(&what, MAX_WAIT + PATIENCE, async || self.is_ready(server).await).await?;
+            self.demand(&what, self.time_for_comparisons(), async || self.is_ready(server).await).await?;
         }
         Ok(())
     }
@@ -270,7 +260,7 @@ impl Operator {
 
     /// Returns enough time for the tasks that are running, and for several comparisons that time out.
     fn time_for_comparisons(&self) -> Duration {
-        5 * (self.longest_task + MAX_WAIT)
+        5 * (self.longest_task + TIMEOUT)
     }
 
     /// Returns an interval at which a snapshot is due about once for each task.
@@ -339,7 +329,7 @@ impl Operator {
         let is_timeout =
             |problem: &EnsembleProblem| matches!(problem, EnsembleProblem::ComparisonsTimeOut { .. });
         let is_reported =
-            self.longest_task > MAX_WAIT && node.problems().await.is_ok_and(|all| all.iter().any(is_timeout));
+            self.longest_task > TIMEOUT && node.problems().await.is_ok_and(|all| all.iter().any(is_timeout));
         if is_reported {
             self.world.inner().coverage.sometimes(CoveragePoint::ComparisonsTimeOut);
         }
