@@ -26,6 +26,14 @@ pub(super) fn directory(path: &Path) -> io::Result<Arc<dyn FileSystem>> {
     Ok(Arc::new(OsFileSystem::new(path)?))
 }
 
+/// Makes the names in a directory durable. Some network file systems cannot sync a directory, and fail with `EINVAL`.
+pub(super) fn sync(dir: &dyn FileSystem) -> io::Result<()> {
+    match dir.sync_dir() {
+        Err(error) if error.kind() == io::ErrorKind::InvalidInput => Ok(()),
+        synced => synced,
+    }
+}
+
 /// Returns the directory and the name of a file.
 pub(super) fn split(file: &Path) -> io::Result<(&Path, &str)> {
     let dir = file.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."));

@@ -93,7 +93,7 @@ impl BackupFile {
         self.dir.open(&self.part).map_err(self.to_error())?;
         let kept = new.set_aside(&self.path)?;
         self.dir.rename(&self.part, &self.name).map_err(self.to_error())?;
-        self.dir.sync_dir().map_err(self.to_error())?;
+        disk::sync(&*self.dir).map_err(self.to_error())?;
         Ok((new.facts, kept))
     }
 

@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use super::disk::DiskThread;
 use super::scheduled_files::ScheduledFiles;
-use super::superseding::keep_unless_superseded;
 use super::{BackupError, BackupFacts};
 
 use crate::node::{Node, NodeConnector};
@@ -119,26 +118,30 @@ impl BackupSchedule {
         Some(pause)
     }
 
-    /// Saves a backup if the newest one is old enough. Removes old backups only after that has succeeded.
+    /// Saves a backup if the newest one is old enough.
     async fn save_if_due(&self, node: &Node, files: &ScheduledFiles) -> Result<Attempt, BackupError> {
+        // An earlier attempt may have been interrupted at any step, and its remains may fill the disk.
+        self.remove_old_files(node, files).await?;
         let now = node.clock().now().wall;
-        let previous = files.newest(now);
-        let rest = previous.as_ref().map(|previous| self.interval.saturating_sub(previous.age(now)));
+        let rest = files.newest(now).map(|previous| self.interval.saturating_sub(previous.age(now)));
         if let Some(rest) = rest.filter(|rest| !rest.is_zero()) {
             return Ok(Attempt::DueIn(rest));
         }
         let file = files.next(now);
         let facts = node.backup().await?.write_to(file.clone()).await?;
-        // After a loss of data, the last backup before it must not be rotated out.
-        if let Some(previous) = previous {
-            keep_unless_superseded(&previous.path, &file)?;
-        }
-        files.remove_all_but(self.kept, now);
+        self.remove_old_files(node, files).await?;
+        Ok(Attempt::Saved(file, facts))
+    }
+
+    async fn remove_old_files(&self, node: &Node, files: &ScheduledFiles) -> Result<(), BackupError> {
+        let now = node.clock().now().wall;
+        files.remove_parts();
+        files.rotate(self.kept, now);
         // A replica that is replaced has a new id, so nothing else would remove the files of the old one.
         if node.config().peer.has_seeds {
             let retention = self.interval.saturating_mul(self.kept.try_into().unwrap_or(u32::MAX));
-            files.remove_of_former_members(&*node.members().await?, retention, &file, now);
+            files.remove_of_former_members(&*node.members().await?, retention, now);
         }
-        Ok(Attempt::Saved(file, facts))
+        Ok(())
     }
 }

@@ -1,12 +1,13 @@
 //! The files of scheduled backups. Their names have the form `quorate-SERVER-TIME.backup`.
 
 use std::cell::LazyCell;
+use std::collections::VecDeque;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use super::superseding::Contents;
-use super::{disk, record, timestamp};
+use super::{BackupError, disk, record, timestamp};
 
 use crate::peer::Ensemble;
 use crate::types::{ServerId, WallTime};
@@ -53,33 +54,68 @@ impl ScheduledFiles {
         self.own("backup", now).pop()
     }
 
-    /// Removes all but the newest `kept` backups, and the partial files of interrupted backups.
-    pub(super) fn remove_all_but(&self, kept: usize, now: WallTime) {
-        let mut obsolete = self.own("backup", now);
-        obsolete.truncate(obsolete.len().saturating_sub(kept));
-        obsolete.iter().chain(&self.own("part", now)).for_each(ScheduledFile::remove);
+    /// Removes the partial files of this server's interrupted backups.
+    pub(super) fn remove_parts(&self) {
+        // A wrong clock may have named them.
+        for part in self.own("part", WallTime::from_millis(i64::MAX)) {
+            part.remove();
+        }
     }
 
-    /// Removes the files of servers that are not among the `members`, if they are older than `retention`. Keeps each backup that the
-    /// backup `newest` does not supersede, because it may belong to another ensemble, or precede a loss of data.
-    pub(super) fn remove_of_former_members(
-        &self,
-        members: &Ensemble,
-        retention: Duration,
-        newest: &Path,
-        now: WallTime,
-    ) {
+    /// Leaves this server's newest `kept` backups. Removes each older one if the next intact backup has all its history, and otherwise
+    /// sets it aside, because it may be the last one before a loss of data. Can be interrupted and repeated.
+    pub(super) fn rotate(&self, kept: usize, now: WallTime) {
+        let mut backups = VecDeque::from(self.own("backup", now));
+        while backups.len() > kept
+            && let Some(old) = backups.pop_front()
+        {
+            if let Err(error) = self.retire(&old, &backups) {
+                tracing::warn!("the old backup {} could not be removed: {error}", old.path.display());
+            }
+        }
+    }
+
+    fn retire(&self, old: &ScheduledFile, later: &VecDeque<ScheduledFile>) -> Result<(), BackupError> {
+        // An interrupted attempt may have left the successor's name volatile.
+        disk::directory(&self.dir)
+            .and_then(|dir| disk::sync(&*dir))
+            .map_err(BackupError::io(|| format!("syncing {}", self.dir.display())))?;
+        let mut failure = None;
+        for successor in later {
+            match record::open(&successor.path).and_then(Contents::read) {
+                Ok(successor) => {
+                    if successor.set_aside(&old.path)?.is_none() {
+                        old.remove();
+                    }
+                    return Ok(());
+                }
+                Err(error) => failure = Some(error),
+            }
+        }
+        failure.map_or(Ok(()), Err)
+    }
+
+    /// Removes the files of servers that are not among the `members`, if they are older than `retention`. Keeps each backup that this
+    /// server's newest one does not supersede, because it may belong to another ensemble, or precede a loss of data.
+    pub(super) fn remove_of_former_members(&self, members: &Ensemble, retention: Duration, now: WallTime) {
         let expired = |extension| {
             let is_former = |server| server != self.server && members.member(server).is_none();
             self.list(extension, now)
                 .into_iter()
                 .filter(move |file| is_former(file.server) && file.age(now) > retention)
         };
-        expired("part").for_each(|file| file.remove());
-        let newest = LazyCell::new(|| record::open(newest).and_then(Contents::read));
-        expired("backup")
-            .filter(|old| newest.as_ref().is_ok_and(|new| new.supersedes_file(&old.path)))
-            .for_each(|old| old.remove());
+        for part in expired("part") {
+            part.remove();
+        }
+        let newest = LazyCell::new(|| {
+            disk::sync(&*disk::directory(&self.dir).ok()?).ok()?;
+            record::open(&self.newest(now)?.path).and_then(Contents::read).ok()
+        });
+        for old in expired("backup") {
+            if newest.as_ref().is_some_and(|new| new.supersedes_file(&old.path)) {
+                old.remove();
+            }
+        }
     }
 
     fn own(&self, extension: &str, now: WallTime) -> Vec<ScheduledFile> {
@@ -112,10 +148,38 @@ impl ScheduledFiles {
 mod tests {
     use std::fs;
 
+    use super::super::BackupFacts;
+    use super::super::record::Record;
     use super::*;
+    use crate::node::StatePart;
+    use crate::types::{ClusterId, EnsembleId, Epoch, LeadershipId, LogEntry, Zxid};
 
     fn day(number: i64) -> WallTime {
         WallTime::from_millis(number * 86_400_000)
+    }
+
+    /// Writes a backup with this many entries of one leadership.
+    fn write_backup(file: &Path, leadership: u64, count: u32) {
+        let zxid = |counter: u32| Zxid::new(Epoch::new(counter.min(1)), counter);
+        let leadership = LeadershipId::new(leadership);
+        let entry = |counter| LogEntry { zxid: zxid(counter), leadership, payload: "x".into() };
+        let facts = BackupFacts {
+            cluster: ClusterId::new(1),
+            ensemble: EnsembleId::new(1),
+            epoch: Epoch::new(1),
+            zxid: zxid(count),
+            started: day(0),
+            znodes: 1,
+            sessions: 0,
+            feature_level: 1,
+            version: String::new(),
+        };
+        let entries = (1..=count).map(|counter| Record::Part(StatePart::Entries(vec![entry(counter)])));
+        let mut bytes = record::magic();
+        for record in [Record::Facts(facts)].into_iter().chain(entries).chain([Record::End]) {
+            bytes.extend(record::encode(&record).unwrap());
+        }
+        fs::write(file, bytes).unwrap();
     }
 
     fn remaining(files: &ScheduledFiles) -> Vec<PathBuf> {
@@ -134,10 +198,27 @@ mod tests {
         let part = at(8).with_extension("backup.0123456789abcdef.part");
         let notes = files.dir.join("quorate-1-notes.txt");
         for file in [at(3), at(1), at(2), other.clone(), part, notes.clone()] {
-            fs::write(file, "").unwrap();
+            write_backup(&file, 7, 1);
         }
-        files.remove_all_but(2, day(9));
+        files.remove_parts();
+        files.rotate(2, day(9));
         assert_eq!(remaining(&files), [at(2), at(3), notes, other]);
+    }
+
+    #[test]
+    fn backup_is_removed_only_if_it_is_empty_or_the_next_intact_one_has_its_history() {
+        let dir = tempfile::tempdir().unwrap();
+        let files = ScheduledFiles::new(dir.path(), ServerId::new(1));
+        // The ensemble loses its data after the fourth backup.
+        for (number, (leadership, count)) in (1..).zip([(0, 0), (7, 1), (7, 2), (7, 3), (8, 5), (8, 6)]) {
+            write_backup(&files.next(day(number)), leadership, count);
+        }
+        fs::write(files.next(day(3)), "corrupt").unwrap();
+        files.rotate(1, day(9));
+        let name = |file: &PathBuf| file.to_str().unwrap().split(".before-").next().unwrap().to_owned();
+        let left: Vec<_> = remaining(&files).iter().map(name).collect();
+        assert_eq!(left, [3, 4, 6].map(|number| name(&files.next(day(number)))));
+        assert_eq!(files.own("backup", day(9)).len(), 1, "the others are set aside");
     }
 
     #[test]
@@ -150,7 +231,7 @@ mod tests {
             fs::write(file, "").unwrap();
         }
         assert_eq!(files.newest(day(2)).unwrap().age(day(2)), Duration::from_secs(86_400));
-        files.remove_all_but(1, day(2));
+        files.rotate(1, day(2));
         assert_eq!(remaining(&files), all);
     }
 }

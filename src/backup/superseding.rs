@@ -10,7 +10,7 @@ use super::lineage::LineageReader;
 use super::record::{self, RecordReader};
 use super::{BackupError, BackupFacts, disk, timestamp};
 
-use crate::types::Lineage;
+use crate::types::{Lineage, Zxid};
 
 /// What a whole, intact backup contains.
 pub(super) struct Contents {
@@ -27,12 +27,15 @@ impl Contents {
         Ok(Self { facts: records.facts().clone(), lineage: history.lineage().clone() })
     }
 
-    /// Returns whether `old` is an intact backup, and this one has all its history.
+    /// Returns whether `old` is a backup without any history, or an intact one whose whole history this one has.
     pub(super) fn supersedes_file(&self, old: &Path) -> bool {
-        let of_ensemble = record::open(old).ok().filter(|old| old.facts().ensemble == self.facts.ensemble);
-        of_ensemble
-            .and_then(|old| Self::read(old).ok()?.lineage.last())
-            .is_some_and(|last| self.lineage.contains(last))
+        let Ok(old) = record::open(old) else { return false };
+        if old.facts().zxid == Zxid::ZERO {
+            return true;
+        }
+        old.facts().ensemble == self.facts.ensemble
+            && Self::read(old)
+                .is_ok_and(|old| old.lineage.last().is_some_and(|last| self.lineage.contains(last)))
     }
 
     /// Renames the file `old` to `old.before-TIME`, unless it is missing, empty or superseded by this backup. Returns the new name.
@@ -54,13 +57,6 @@ impl Contents {
     }
 }
 
-/// Gives the backup `old` a name that ends in `.before-TIME`, unless the backup `new` has all its history. Returns that name.
-/// Fails if `new` is not intact, or `old` cannot be renamed.
-#[cfg(feature = "tokio-no-provider")]
-pub(super) fn keep_unless_superseded(old: &Path, new: &Path) -> Result<Option<PathBuf>, BackupError> {
-    Contents::read(record::open(new)?)?.set_aside(old)
-}
-
 fn rename_with_time(file: &Path) -> io::Result<PathBuf> {
     let (dir, name) = disk::split(file)?;
     let dir = disk::directory(dir)?;
@@ -71,5 +67,7 @@ fn rename_with_time(file: &Path) -> io::Result<PathBuf> {
         kept = format!("{usual}-{count}");
     }
     dir.rename(name, &kept)?;
+    // Another file may take the old name next.
+    disk::sync(&*dir)?;
     Ok(file.with_file_name(kept))
 }
