@@ -64,6 +64,9 @@ impl BackupSchedule {
 
     /// Returns why a server cannot follow this schedule.
     pub(crate) fn mistake(&self) -> Option<&'static str> {
+        if self.dir.as_os_str().is_empty() {
+            return Some("the directory of `backups` has an empty name; name one, such as \".\"");
+        }
         if self.interval < Duration::from_secs(1) {
             return Some("the interval of `backups` is less than one second; raise it");
         }
@@ -75,6 +78,9 @@ impl BackupSchedule {
     /// The age of the newest file decides when the next backup is due, so a restart does not shift the schedule.
     pub(crate) async fn run(self, connector: NodeConnector) {
         let schedule = Arc::new(self);
+        if let Some(node) = connector.upgrade() {
+            set_due(&node, Duration::ZERO);
+        }
         while let Some(node) = connector.upgrade() {
             let clock = node.clock();
             let Some(pause) = Arc::clone(&schedule).step(node).await else { return };
@@ -93,6 +99,11 @@ impl BackupSchedule {
         let attempt = DiskThread::for_clock(&*node.clock()).run(async move {
             let files = ScheduledFiles::new(&self.dir, node.server());
             let attempt = self.save_if_due(&node, &files).await;
+            match attempt {
+                Ok(Attempt::Saved(..)) => set_due(&node, self.interval),
+                Ok(Attempt::DueIn(rest)) => set_due(&node, rest),
+                Err(_) => {}
+            }
             let newest = files.newest(node.clock().now().wall);
             node.host_state().backups.lock().last = newest.map_or(0, |file| file.time.as_millis() / 1_000);
             attempt
@@ -144,4 +155,10 @@ impl BackupSchedule {
         }
         Ok(())
     }
+}
+
+/// Publishes when the next backup is due. An attempt that hangs leaves that time in the past, where an alert finds it.
+fn set_due(node: &Node, rest: Duration) {
+    let now = node.clock().now().wall.as_millis() / 1_000;
+    node.host_state().backups.lock().due = now.saturating_add_unsigned(rest.as_secs());
 }

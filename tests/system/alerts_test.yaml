@@ -22,6 +22,7 @@ tests:
       - {series: 'connection_rejected{job="quorate"}', values: 7+0x3000}
       - {series: 'certificate_expiry{job="quorate"}', values: 0+0x3000}
       - {series: 'last_backup{job="quorate"}', values: 0+0x3000}
+      - {series: 'backup_due{job="quorate"}', values: 0+0x3000}
       - {series: 'backup_failures{job="quorate"}', values: 0+0x3000}
       # ZooKeeper has some of the same metrics.
       - {series: 'up{job="zookeeper"}', values: 1+0x3000}
@@ -47,6 +48,7 @@ tests:
       - {series: 'connection_rejected{job="quorate"}', values: 0+1x3000}
       - {series: 'certificate_expiry{job="quorate"}', values: 500000+0x3000}
       - {series: 'last_backup{job="quorate"}', values: 1+0x3000}
+      - {series: 'backup_due{job="quorate"}', values: 1+0x3000}
       - {series: 'backup_failures{job="quorate"}', values: 1+0x3000}
     promql_expr_test:
       - expr: count by (alertname) (ALERTS{alertstate="firing"})
@@ -68,6 +70,7 @@ tests:
           - {labels: '{alertname="QuorateConnectionsRejected"}', value: 1}
           - {labels: '{alertname="QuorateCertificateExpires"}', value: 1}
           - {labels: '{alertname="QuorateBackupOld"}', value: 1}
+          - {labels: '{alertname="QuorateBackupOverdue"}', value: 1}
           - {labels: '{alertname="QuorateBackupFails"}', value: 1}
   - name: ensembles in one job for all pods, of which one is healthy, one down, one without a quorum, and one gone
     interval: 1m

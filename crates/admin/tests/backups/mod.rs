@@ -43,11 +43,14 @@ async fn failed_backup_is_reported_and_keeps_the_earlier_ones_until_the_next_suc
 
     fs::rename(&dir, &unmounted).unwrap();
     until(async || metric(&admin, "backup_failures").await > 0).await;
+    let due = metric(&admin, "backup_due").await;
+    assert!(due > 0);
     let first = files(&unmounted).remove(0);
     backup::check(&first).unwrap();
 
     fs::rename(&unmounted, &dir).unwrap();
     until(async || metric(&admin, "backup_failures").await == 0).await;
+    until(async || metric(&admin, "backup_due").await > due).await;
     until(async || !dir.join(first.file_name().unwrap()).exists() && files(&dir).len() == 2).await;
 }
 
@@ -64,9 +67,9 @@ async fn schedule_does_not_keep_a_dropped_server_running() {
 }
 
 #[tokio::test]
-async fn schedule_without_a_pause_or_without_a_kept_backup_is_refused() {
+async fn schedule_without_a_pause_a_kept_backup_or_a_directory_is_refused() {
     let (admin, schedule) = (AdminService::new(), BackupSchedule::new("unused"));
-    for schedule in [schedule.clone().interval(SECOND / 2), schedule.keep(0)] {
+    for schedule in [schedule.clone().interval(SECOND / 2), schedule.keep(0), BackupSchedule::new("")] {
         let error = builder(&admin, 1).backups(schedule).start().await.unwrap_err();
         assert!(error.to_string().contains("`backups`"), "{error}");
     }
