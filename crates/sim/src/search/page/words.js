@@ -147,6 +147,7 @@ const INVARIANTS = {
   StaysReady: 'A replica that was ready must be ready while it serves.',
   Recovers: 'Healed replicas must become ready if a quorum of the voters has kept its disks.',
   Operates: 'Each operation of the manual must work or be refused, and keep every acknowledged write.',
+  BackupsAreKept: 'Scheduled backups must resume after any interruption, leave no remains, and keep the last one before a loss of data.',
   VotesMove: 'The votes must go to replicas that run.',
   VotesComeHome: 'After a calm minute, the votes must be spread over the zones, and be with the oldest members.',
   OneCopyStays: 'Of a replica and its clone, exactly one must stop.',

@@ -6,22 +6,34 @@ use quorate::storage::MemoryStorage;
 
 use super::operator::{Operator, Outcome};
 use super::release::{FORGOTTEN, Release};
+use super::restores::{RECORD, Saved, WATCHED};
 use super::site::Process;
-use super::way::{List, Parts, Settings};
+use super::way::{List, Parts, Settings, Way};
 use crate::soak::deployment::Deployment as _;
 use crate::soak::deployment::tally::{NAME, Tally};
 
-/// How long servers are watched that must wait.
-pub(super) const WATCHED: Duration = Duration::from_secs(10);
-
-/// The file in which a server records what the voters have acknowledged.
-const RECORD: &str = "acknowledged";
-
 impl Operator<'_> {
-    /// Leaves the data with one voter, which is down. A quorum of empty servers lists it, and may bootstrap.
+    /// Starts the voters 4 and 5 while 1 and 2 are down. Then 4 loses its disk, and meets only those two, which have never seen it.
+    pub(super) async fn wipe_late_voter(&self) {
+        for (killed, started) in [(&[1, 2][..], &[4, 5][..]), (&[3, 4, 5], &[1, 2, 4])] {
+            for number in killed {
+                self.site.kill(*number);
+            }
+            self.site.wipe(4);
+            for number in started {
+                self.site.start(*number, &self.settings);
+            }
+            self.site.world.sleep(WATCHED).await;
+        }
+    }
+
+    /// Leaves the data with one member, which is down. A quorum of empty servers lists it, and may bootstrap.
     pub(super) async fn lose_majority(&mut self) -> Outcome {
         if self.size().0 < 5 && self.rng.chance(1, 2) {
             self.grow_by_rollout().await?;
+            self.check().await?;
+        } else if self.size().1 == 0 && self.rng.chance(2, 3) {
+            self.add(false).await?;
             self.check().await?;
         }
         let saved = self.save(false).await?;
@@ -29,7 +41,11 @@ impl Operator<'_> {
         // With a zoo.cfg, five voters or more bootstrap without the highest ids.
         let voters = self.settings.list.iter().filter(|(_, entry)| entry.votes).map(|(number, _)| *number);
         let lowest: Vec<_> = voters.take(self.size().0 as usize / 2 + 1).collect();
-        let silent = lowest.into_iter().min_by_key(|_| self.rng.next_u64());
+        let mut silent = lowest.into_iter().min_by_key(|_| self.rng.next_u64());
+        let awaits_observers = self.settings.way != Way::BINARY || self.size().0 < 5;
+        if awaits_observers && self.rng.chance(2, 3) {
+            silent = self.draw(false).ok().or(silent);
+        }
         let mut empty: List = self.settings.list.clone();
         empty.retain(|number, _| Some(*number) != silent);
         empty.keys().for_each(|number| self.site.wipe(*number));
@@ -64,13 +80,21 @@ impl Operator<'_> {
 
     /// Restarts all servers together with a build that would drop an acknowledged command, and rolls that back.
     pub(super) async fn deploy_faulty_build(&mut self) -> Outcome {
-        if self.rng.chance(1, 3) {
+        if self.rng.chance(1, 2) {
             self.release_machine().await?
         } else {
             self.add_machine().await?
         }
-        let is_first = self.settings.release == Some(Release::First);
-        let faulty = if is_first { Release::Forgetful } else { Release::Renaming };
+        let is_unsent = !self.site.ledger.lock().acknowledged.contains(&FORGOTTEN);
+        if self.settings.release == Some(Release::Second) && is_unsent && self.rng.chance(1, 2) {
+            self.roll_out(|settings| settings.release = Some(Release::Flagging)).await?;
+        }
+        let correct = self.settings.release;
+        let faulty = match correct {
+            Some(Release::First) => Release::Forgetful,
+            Some(Release::Flagging) => Release::Second,
+            _ => Release::Renaming,
+        };
         self.end_faults().await;
         let send =
             async |it: Process| Ok(it.client()?.machine::<Tally>(NAME).send(FORGOTTEN).await.map(drop)?);
@@ -78,11 +102,18 @@ impl Operator<'_> {
         self.until(async || self.site.ask(sender, send).await).await?;
         self.site.ledger.lock().acknowledged.insert(FORGOTTEN);
         self.check().await?;
-        self.stop(self.members()).await;
-        let changed = Settings { release: Some(faulty), ..self.settings.clone() };
+        if faulty == Release::Second {
+            // Each start saves a snapshot, which then has the command.
+            self.restart_all().await?;
+        }
+        let saved = self.end_all_processes().await?;
         let hosts: Vec<_> = self.members().into_iter().filter_map(|number| self.site.host(number)).collect();
         hosts.iter().for_each(|host| host.set_faulty_build(true));
-        self.members().into_iter().for_each(|number| self.site.start(number, &changed));
+        self.settings.release = Some(faulty);
+        match &saved {
+            Some(saved) => self.restore_in_place(saved).await?,
+            None => self.start_all(),
+        }
         self.site.world.sleep(WATCHED).await;
         // A server may serve if it does not have to replay the command.
         for number in self.members() {
@@ -92,9 +123,37 @@ impl Operator<'_> {
         }
         self.stop(self.members()).await;
         hosts.iter().for_each(|host| host.set_faulty_build(false));
-        self.start_all();
+        self.settings.release = correct;
+        match &saved {
+            Some(saved) => {
+                self.start_restored(saved);
+                self.check().await?;
+                self.deploy(|_| {});
+            }
+            None => self.start_all(),
+        }
         self.allow_faults();
         Ok(())
+    }
+
+    /// Stops or kills all servers, or ends their ensemble. Returns the backup that the last case needs.
+    async fn end_all_processes(&mut self) -> Outcome<Option<Saved>> {
+        // A running server records its machines once a second, and saves the record when its log has caught up.
+        self.site.world.sleep(Duration::from_millis(1_500)).await;
+        for number in self.members() {
+            self.wait_for_disk(number).await?;
+        }
+        match self.rng.below(3) {
+            0 => self.stop(self.members()).await,
+            1 => self.members().into_iter().for_each(|number| self.site.kill(number)),
+            _ => {
+                let is_rescue = self.rng.chance(1, 3);
+                let saved = self.save(is_rescue).await?;
+                self.end_ensemble(&saved.writes).await;
+                return Ok(Some(saved));
+            }
+        }
+        Ok(None)
     }
 
     /// Starts these servers, checks that none becomes ready, and deletes what they have stored.

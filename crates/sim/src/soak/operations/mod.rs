@@ -7,8 +7,9 @@
 //! | `way`, `own_parts`, `release` | the program of a server: its settings, its own transport, and its machine |
 //! | `site`, `faults` | the hosts, and when faults hit them |
 //! | `operator` | the steps that operations share, and the checks between them |
-//! | `operation`, `members`, `restores`, `mishaps` | the operations |
+//! | `operation`, `members`, `restores`, `backups`, `mishaps` | the operations |
 
+mod backups;
 mod faults;
 mod members;
 mod mishaps;

@@ -57,15 +57,25 @@ pub(super) enum Operation {
     RescueWithoutFounding,
     /// First beside the running servers, where the replicas must wait.
     MoveToSeeds,
+    /// From images of all directories, without their files `acknowledged`.
+    RestoreVolumes,
+    /// Steps of the scheduled backups fail, before and after a loss of data.
+    InterruptBackups,
     /// The empty servers must wait for the silent one that has the data.
     LoseMajority,
     LoseAllData,
-    /// A changed `apply` or a renamed field, on all servers at once.
+    /// A changed `apply`, or a renamed or dropped field, on all servers at once. It follows a stop, a kill or a restore.
     DeployFaultyBuild,
 }
 
 impl Operation {
-    pub(super) const MISHAPS: &[Self] = &[Self::LoseMajority, Self::LoseAllData, Self::DeployFaultyBuild];
+    pub(super) const MISHAPS: &[Self] = &[
+        Self::RestoreVolumes,
+        Self::InterruptBackups,
+        Self::LoseMajority,
+        Self::LoseAllData,
+        Self::DeployFaultyBuild,
+    ];
 
     /// Returns whether a server that is started this way has the calls or settings that the operation needs.
     pub(super) fn is_offered_by(self, way: Way) -> bool {
@@ -73,7 +83,8 @@ impl Operation {
         match self {
             Self::ChangeSecret => !matches!(way.parts, Parts::OwnTransport | Parts::Node),
             Self::SwitchListing | Self::AddVoterAndKeepLists | Self::AddVoterWithoutAddress => has_list,
-            Self::SetVoters | Self::EndPreviousSession => way.parts != Parts::Node,
+            Self::SetVoters | Self::EndPreviousSession | Self::InterruptBackups => way.parts != Parts::Node,
+            Self::RestoreVolumes => way.parts != Parts::OwnStorage,
             Self::RestoreOnObserver | Self::LoseAllData => has_list,
             Self::RescueWithoutFounding => !has_list,
             Self::MoveToSeeds => has_list && way.parts != Parts::OwnTransport,
@@ -115,6 +126,8 @@ impl Operator<'_> {
             Operation::Recover => self.recover().await,
             Operation::RescueWithoutFounding => self.rescue_without_founding().await,
             Operation::MoveToSeeds => self.move_to_seeds().await,
+            Operation::RestoreVolumes => self.restore_volumes().await,
+            Operation::InterruptBackups => self.interrupt_backups().await,
             Operation::LoseMajority => self.lose_majority().await,
             Operation::LoseAllData => self.lose_all_data().await,
             Operation::DeployFaultyBuild => self.deploy_faulty_build().await,

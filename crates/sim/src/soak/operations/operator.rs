@@ -11,6 +11,7 @@ use super::release::Release;
 use super::site::{Process, Site};
 use super::way::{Entry, List, Settings, Way, host_name, roles};
 use super::{Story, TICK};
+use crate::soak::deployment::Deployment as _;
 
 /// How long the operator waits for one step.
 const PATIENCE: Duration = Duration::from_secs(120);
@@ -44,6 +45,7 @@ impl<'a> Operator<'a> {
             waits_for_sync: false,
             ends_previous_session: false,
             founds_from_backup: false,
+            backups: None,
             secrets: (None, None),
             release: story.has_machine.then_some(Release::First),
             drawn: story.drawn,
@@ -75,15 +77,24 @@ impl<'a> Operator<'a> {
     }
 
     /// Starts a new ensemble. With a `zoo.cfg`, the first three of five voters must not need the others.
-    async fn start_first(&self) -> Outcome {
-        let members = self.members();
-        let first = if self.settings.way == Way::BINARY && self.size().0 == 5 { 3 } else { members.len() };
-        let (first, later) = members.split_at(first);
-        for group in [first, later] {
-            group.iter().for_each(|number| self.site.start(*number, &self.settings));
-            for number in group {
-                self.ready(*number).await?;
+    async fn start_first(&mut self) -> Outcome {
+        if self.settings.way == Way::BINARY && self.size().0 == 5 {
+            for number in 1..=3 {
+                self.site.start(number, &self.settings);
             }
+            for number in 1..=3 {
+                self.ready(number).await?;
+            }
+            if self.rng.chance(2, 3) {
+                self.wipe_late_voter().await;
+            }
+        }
+        let running = self.site.running();
+        for number in self.members().into_iter().filter(|number| !running.contains(number)) {
+            self.site.start(number, &self.settings);
+        }
+        for number in self.members() {
+            self.ready(number).await?;
         }
         self.check().await
     }

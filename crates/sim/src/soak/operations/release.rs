@@ -29,6 +29,14 @@ struct RenamedTally {
     sorted: BTreeSet<u64>,
 }
 
+/// A [`SortedTally`] with a new field, in which [`FORGOTTEN`] has the same bytes as an unused number.
+#[derive(Clone, Default, Serialize, Deserialize)]
+struct FlaggingTally {
+    numbers: BTreeSet<u64>,
+    #[serde(default)]
+    forgotten: Option<u64>,
+}
+
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Release {
     First,
@@ -40,6 +48,8 @@ pub(super) enum Release {
     Second,
     /// A faulty successor of the second.
     Renaming,
+    /// A correct successor of the second, from which there is no way back once it has got [`FORGOTTEN`].
+    Flagging,
 }
 
 impl Release {
@@ -50,6 +60,7 @@ impl Release {
             Self::Converting => Self::First.machines().with_upgrade::<Tally, SortedTally>(NAME),
             Self::Second => Machines::new().with::<SortedTally>(NAME),
             Self::Renaming => Machines::new().with::<RenamedTally>(NAME),
+            Self::Flagging => Machines::new().with::<FlaggingTally>(NAME),
         }
     }
 
@@ -60,6 +71,7 @@ impl Release {
             Self::Converting => builder.machine::<Tally>(NAME).machine_upgrade::<Tally, SortedTally>(NAME),
             Self::Second => builder.machine::<SortedTally>(NAME),
             Self::Renaming => builder.machine::<RenamedTally>(NAME),
+            Self::Flagging => builder.machine::<FlaggingTally>(NAME),
         }
     }
 }
@@ -108,6 +120,26 @@ impl Machine for RenamedTally {
 
     fn query(&self, (): ()) -> Vec<u64> {
         self.sorted.iter().copied().collect()
+    }
+}
+
+impl Machine for FlaggingTally {
+    const VERSION: u16 = 2;
+    type Command = u64;
+    type Reply = ();
+    type Query = ();
+    type Answer = Vec<u64>;
+
+    fn apply(&mut self, number: u64, _: &Context) {
+        if number == FORGOTTEN {
+            self.forgotten = Some(number);
+        } else {
+            self.numbers.insert(number);
+        }
+    }
+
+    fn query(&self, (): ()) -> Vec<u64> {
+        self.numbers.iter().copied().chain(self.forgotten).collect()
     }
 }
 

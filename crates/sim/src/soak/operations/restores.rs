@@ -7,19 +7,25 @@ use std::time::Duration;
 use quorate::backup::{self, BackupError, FoundingOptions, Survivor};
 use quorate::hooks::restore_from_bytes;
 use quorate::storage::{FileStorageOptions, IfEmpty, MemoryStorage};
-use quorate::types::ServerId;
+use quorate::types::{Epoch, ServerId, Time};
 
 use super::CLUSTER;
-use super::mishaps::WATCHED;
 use super::operator::{Operator, Outcome};
 use super::site::Process;
 use super::way::{BACKUP, Listing, Parts, SESSION_MAX, Settings, Way};
+use crate::disk::SimDisk;
 use crate::soak::deployment::Deployment as _;
+
+/// How long servers are watched that must wait.
+pub(super) const WATCHED: Duration = Duration::from_secs(10);
+
+/// The file in which a server records what the voters have acknowledged.
+pub(super) const RECORD: &str = "acknowledged";
 
 /// A backup, and the acknowledged writes that it must have.
 pub(super) struct Saved {
     file: Vec<u8>,
-    writes: BTreeSet<u64>,
+    pub(super) writes: BTreeSet<u64>,
 }
 
 impl Operator<'_> {
@@ -110,6 +116,63 @@ impl Operator<'_> {
         self.found_from(&saved).await
     }
 
+    /// Restores a backup on the hosts of the ensemble that has ended, and starts them.
+    pub(super) async fn restore_in_place(&mut self, saved: &Saved) -> Outcome {
+        if !self.settings.way.has_seeds() {
+            let number = self.draw(true)?;
+            self.restore(number, saved).await?;
+        }
+        self.start_restored(saved);
+        Ok(())
+    }
+
+    pub(super) fn start_restored(&mut self, saved: &Saved) {
+        if self.settings.way.has_seeds() { self.start_with_backup(saved, true) } else { self.start_all() }
+    }
+
+    /// Puts back older images of all directories, as the manual describes. No epoch may repeat.
+    pub(super) async fn restore_volumes(&mut self) -> Outcome {
+        self.end_faults().await;
+        self.check().await?;
+        self.stop(self.members()).await;
+        let writes = self.site.ledger.lock().acknowledged.clone();
+        let disk_of = |number| Some(self.site.host(number)?.disk(&self.settings.dir));
+        let disks: Vec<_> = self.members().into_iter().filter_map(disk_of).collect();
+        let images: Vec<_> = disks.iter().map(SimDisk::durable_files).collect();
+        self.start_all();
+        self.check().await?;
+        self.lose_leader().await?;
+        let used = self.epoch().await?;
+        self.stop(self.members()).await;
+        self.site.world.sleep(SESSION_MAX + WATCHED).await;
+
+        self.site.ledger.lock().acknowledged = writes;
+        self.site.world.inner().hosts.end_histories();
+        for (disk, image) in disks.iter().zip(images) {
+            disk.wipe();
+            for (name, contents) in image.iter().filter(|(name, _)| name != RECORD) {
+                disk.put_file(name, contents);
+            }
+        }
+        // The clocks of a world start at the epoch 0, so an earlier restore has skipped ahead of them.
+        let follows_clock = u64::from(used.number()) < self.site.world.now().since(Time::ZERO).as_secs();
+        self.start_all();
+        self.allow_faults();
+        self.check().await?;
+        match self.epoch().await? {
+            epoch if epoch <= used && follows_clock => {
+                Err(format!("the epoch is {epoch}, after {used} was used"))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    async fn epoch(&mut self) -> Outcome<Epoch> {
+        let number = self.draw(true)?;
+        let epoch = async |process: Process| Ok(process.node.until(|status| status.serving).await?.epoch);
+        self.until(async || self.site.ask(number, epoch).await).await
+    }
+
     /// Restores a backup for a stopped member of a fixed list.
     async fn restore(&self, number: u64, saved: &Saved) -> Outcome {
         let Some(storage) = self.own_storage(number) else {
@@ -181,7 +244,7 @@ impl Operator<'_> {
     }
 
     /// Stops all members for good, and waits until their locks have ended. Only `writes` need to be in the next ensemble.
-    async fn end_ensemble(&mut self, writes: &BTreeSet<u64>) {
+    pub(super) async fn end_ensemble(&mut self, writes: &BTreeSet<u64>) {
         self.stop(self.members()).await;
         self.site.ledger.lock().acknowledged.clone_from(writes);
         self.settings.dir.push('+');

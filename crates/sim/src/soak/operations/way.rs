@@ -6,6 +6,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use quorate::backup::BackupSchedule;
 use quorate::hooks::{bootstrap_as_with_zoo_cfg, simulate_machines, simulated_platform};
 use quorate::node::Node;
 use quorate::peer::{Ensemble, Limits, PeerConfig, Timing};
@@ -28,6 +29,10 @@ pub(super) const SESSION_MAX: Duration = Duration::from_secs(4);
 
 /// The file with which replicas found an ensemble.
 pub(super) const BACKUP: &str = "backup";
+
+/// The settings of scheduled backups.
+pub(super) const BACKUP_INTERVAL: Duration = Duration::from_secs(2);
+pub(super) const KEPT_BACKUPS: usize = 2;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Way {
@@ -80,6 +85,8 @@ pub(super) struct Settings {
     pub(super) waits_for_sync: bool,
     pub(super) ends_previous_session: bool,
     pub(super) founds_from_backup: bool,
+    /// The directory of the scheduled backups.
+    pub(super) backups: Option<String>,
     /// The bytes that the secret and the other secret repeat.
     pub(super) secrets: (Option<u8>, Option<u8>),
     pub(super) release: Option<Release>,
@@ -176,6 +183,12 @@ impl Settings {
             Listing::Config => builder.config(self.config(number)?.into()),
         };
         let builder = self.release.into_iter().fold(builder, Release::add_to);
+        let builder = match &self.backups {
+            Some(dir) => {
+                builder.backups(BackupSchedule::new(dir).interval(BACKUP_INTERVAL).keep(KEPT_BACKUPS))
+            }
+            None => builder,
+        };
         let builder = self.drawn.of_server(number).add_to(builder);
         let builder = builder.may_found(self.may_found).waits_for_sync(self.waits_for_sync);
         Ok(builder.end_previous_session(self.ends_previous_session).timing(timing()).limits(limits()))

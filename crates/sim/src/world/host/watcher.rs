@@ -65,6 +65,14 @@ impl Watcher {
         });
     }
 
+    /// Forgets the state at each zxid, because a restored ensemble whose epochs are ahead of the clocks can use them again.
+    #[cfg(feature = "axum-no-provider")]
+    pub(super) fn forget_states(&self) {
+        for domain in self.domains.lock().values_mut() {
+            domain.digests.clear();
+        }
+    }
+
     pub(super) fn allow_second_ensemble(&self, domain: &str) {
         self.domains.lock().entry(domain.to_owned()).or_default().may_be_split = true;
     }
