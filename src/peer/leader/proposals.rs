@@ -25,6 +25,10 @@ impl Proposals {
     }
 
     pub(super) fn push(&mut self, zxid: Zxid, kind: EntryKind, transaction: Transaction, len: usize) {
+        // It precedes a write for which there was room, and must not take that room.
+        if matches!(transaction.txn, Txn::FeatureLevel(_)) {
+            return;
+        }
         let load = Load::new(writes_in(&transaction), len);
         if self.is_forwarded(&transaction) {
             self.forwarded += load;

@@ -292,7 +292,7 @@ fn heartbeats_do_not_count_towards_the_request_limit() {
 #[test]
 fn refused_requests_are_answered_in_order() {
     // `Cluster` checks that the zxids of all replies are in order.
-    let mut cluster = Cluster::new(3).tuned(|config| config.limits.outstanding = 1).run().with_raised_level();
+    let mut cluster = Cluster::new(3).tuned(|config| config.limits.outstanding = 1).run();
     for server in [1, 2, 3] {
         let client = cluster.connect(sid(server));
         let path = format!("/n{server}");

@@ -169,7 +169,7 @@ impl Cluster {
     /// Lets the leader raise the feature level, so that this entry does not precede the first write of a test.
     pub(super) fn with_raised_level(mut self) -> Self {
         let client = self.connect(self.leader().unwrap());
-        let _may_be_throttled = self.ask(client, write(set("/", "")));
+        self.ask(client, write(set("/", ""))).unwrap();
         self.run_for(Duration::from_millis(50));
         self
     }

@@ -183,7 +183,7 @@ fn clients_of_a_follower_leave_capacity_for_those_of_the_leader() {
 
 #[test]
 fn new_sessions_have_their_own_limit_and_leave_room_to_write_and_to_close() {
-    let mut cluster = Cluster::new(3).tuned(|config| config.limits.outstanding = 1).run();
+    let mut cluster = Cluster::new(3).tuned(|config| config.limits.outstanding = 1).run().with_raised_level();
     let leader = cluster.leader().unwrap();
     let (writer, closer) = (cluster.connect(leader), cluster.connect(leader));
     cluster.disk_latency = Duration::from_millis(100);

@@ -428,7 +428,7 @@ fn long_answers_are_kept_until_the_client_acknowledges_them() {
 
 #[test]
 fn throttled_write_stays_refused_when_it_is_repeated() {
-    let mut cluster = Cluster::new(3).tuned(|config| config.limits.outstanding = 1).run().with_raised_level();
+    let mut cluster = Cluster::new(3).tuned(|config| config.limits.outstanding = 1).run();
     let server = cluster.leader().unwrap();
     let client = cluster.connect(server);
     let single = |number| create(&format!("/n{number}"), CreateMode::PERSISTENT);
