@@ -269,3 +269,21 @@ fn change_does_not_promote_an_unverified_server() {
     cluster.run_for(Duration::from_secs(120));
     assert_eq!(voters(&cluster, 1), list(&[1, 2, 3]), "server 4 is still unverified");
 }
+
+#[test]
+fn change_promotes_a_slow_starter_whose_summary_follows_a_later_verdict() {
+    let mut cluster = fleet(with::<Large>, 3);
+    cluster.stalled_tasks.push(sid(4));
+    restart(&mut cluster, 4, with::<Large>);
+    cluster.run_for(Duration::from_secs(3));
+    add(&mut cluster, 1);
+    restart(&mut cluster, 5, with::<Large>);
+    cluster.run_for(Duration::from_secs(3));
+    cluster.stalled_tasks.clear();
+    cluster.await_serving();
+
+    let admin = cluster.connect_admin(sid(1));
+    cluster.send(admin, Request::ChangeMembers(replace(3, 4)));
+    cluster.run_for(Duration::from_secs(10));
+    assert_eq!(voters(&cluster, 1), list(&[1, 2, 4]));
+}
