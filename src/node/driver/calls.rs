@@ -34,6 +34,7 @@ pub(super) enum Completion {
     Task(StorageDone),
     Machines(MachineTaskDone),
     StopRecord(Bytes),
+    RecordNotSaved(StorageError),
     Done,
 }
 

@@ -12,6 +12,7 @@ use parking_lot::Mutex;
 use super::{Completion, Driver};
 use crate::load::Throttle;
 use crate::machine::{MachineStatus, MachineTask, Machines, QueryTime};
+use crate::storage::StorageError;
 use crate::types::{Now, Time, Zxid};
 
 /// How long a task takes in a simulator, by default.
@@ -27,11 +28,15 @@ const RECORD_INTERVALS: (Duration, Duration) = (Duration::from_secs(1), Duration
 /// Within those bounds, the interval is this many times as long as the hashing took.
 const RECORD_PAUSE: u32 = 100;
 
+/// The shortest time between two warnings about records that were not saved.
+const WARNING_INTERVAL: Duration = Duration::from_secs(60);
+
 /// The last record of the machines that this process has made.
 #[derive(Default)]
 pub(super) struct MachineRecord {
-    digest: u64,
+    digest: Option<u64>,
     next_at: Time,
+    warnings: Throttle,
     /// The record and its zxid, while the log on the disk ends earlier. A start would ignore it, so it must not replace the last one yet.
     unsaved: Option<(Zxid, Bytes)>,
 }
@@ -77,17 +82,25 @@ impl Driver {
         let is_durable = |(zxid, _): &mut (Zxid, Bytes)| self.peer.is_durable(*zxid);
         let Some((_, record)) = self.machine_record.unsaved.take_if(is_durable) else { return false };
         self.call_storage(now, "saving the record of the state machines", |storage| async move {
-            if let Err(error) = storage.save_last_stop(record).await {
-                // If the disk has failed or is full, the next write to the log reports it.
-                tracing::debug!(%error, "the record of the state machines could not be saved");
-            }
-            Ok(Completion::Done)
+            let saved = storage.save_last_stop(record).await;
+            Ok(saved.map_or_else(Completion::RecordNotSaved, |()| Completion::Done))
         });
         true
     }
 
+    /// Reports that a record was not saved, and makes another one even if the machines do not change.
+    pub(super) fn handle_unsaved_record(&mut self, now: Now, error: &StorageError) {
+        self.machine_record.digest = None;
+        if self.machine_record.warnings.allows(now.time, WARNING_INTERVAL) {
+            tracing::warn!(
+                server = %self.server,
+                "the record of the state machines could not be saved, so a start after a crash cannot verify them: {error}"
+            );
+        }
+    }
+
     fn hash_changed_machines(&mut self, now: Now) {
-        let digest = self.peer.machines_digest();
+        let digest = Some(self.peer.machines_digest());
         if digest != self.machine_record.digest
             && let Some(record) = self.peer.record_small_machines()
         {
