@@ -3,7 +3,6 @@
 use std::fs;
 use std::net::TcpStream;
 
-use quorate::ServerId;
 use quorate::peer::MemberChange;
 use quorate_admin::parts::routes;
 
@@ -60,10 +59,10 @@ async fn moved_client_port_keeps_the_configured_host() {
 async fn skip_acl_opens_the_members_only_together_with_reconfig_enabled() {
     for (reconfig, is_allowed) in [("", false), ("reconfigEnabled=true", true)] {
         let (dir, [quorum, election]) = (TempDir::new(), free_ports());
-        let settings = format!("server.2=127.0.0.1:{quorum}:{election}:observer\nskipACL=yes\n{reconfig}");
-        let (server, _) = voter(&dir, &settings, ";127.0.0.1:PORT").await;
+        let (server, _) = voter(&dir, &format!("skipACL=yes\n{reconfig}"), ";127.0.0.1:PORT").await;
         let client = quorate::Client::connect(&format!("127.0.0.1:{}", server.client)).await.unwrap();
-        let changed = client.change_members(MemberChange::remove([ServerId::new(2)])).await;
+        let observer = format!("server.2=127.0.0.1:{quorum}:{election}:observer").parse().unwrap();
+        let changed = client.change_members(MemberChange::add(observer)).await;
         assert_eq!(changed.is_ok(), is_allowed, "{changed:?}");
     }
 }

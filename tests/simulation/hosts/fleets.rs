@@ -56,9 +56,13 @@ fn observer_of_a_fixed_list_keeps_dialling_only_the_voters() {
                 traffic.attach(Server::builder("data").members(id, members).observers(2..=4_u64)).unwrap()
             })
         };
-        // Observer 4 never starts.
-        let _others = [1, 2].map(|id| start(id, Traffic::default()));
+        let [_first, _second, absent] = [1, 2, 4].map(|id| start(id, Traffic::default()));
         let observer = start(3, traffic.clone());
+        observer.ready(&world).await;
+        absent.host.crash();
+        observer.host.crash();
+        observer.host.disk("data").wipe();
+        observer.host.restart();
         observer.ready(&world).await;
         world.sleep(seconds(12)).await;
         let before = traffic.totals();

@@ -82,7 +82,7 @@ fn restored_replicas_begin_a_later_epoch_even_if_each_restarts_before_the_first_
         };
         let before = epoch().await;
         replicas.iter().for_each(|replica| replica.host.crash());
-        world.sleep(seconds(600)).await;
+        world.sleep(seconds(60)).await;
 
         restore(&replicas, &snapshots, |name| name != "acknowledged");
         replicas.iter().for_each(|replica| replica.host.crash());
@@ -93,7 +93,7 @@ fn restored_replicas_begin_a_later_epoch_even_if_each_restarts_before_the_first_
         }
         replicas.iter().for_each(|replica| replica.host.restart());
         let after = epoch().await;
-        assert!(after.number() > before.number() + 600, "{after} after {before}");
+        assert!(after.number() > before.number() + 60, "{after} after {before}");
 
         // Later elections count up from there.
         world.sleep(seconds(100)).await;
