@@ -105,7 +105,8 @@ pub const MAX_REPLY_LEN: usize = 4 << 20;
 /// three are broken.
 ///
 /// 1. A change of what a command does takes a higher [`VERSION`](Self::VERSION), and a branch on [`Context::version`]. Servers
-///    replay their logs with the new code, and notice a changed result only after a clean stop or beside a running quorum.
+///    replay their logs with the new code, and notice a changed result only up to their last record of the state, or beside a running
+///    quorum.
 /// 2. `apply` and `session_ended` depend only on the state and their arguments: not on a clock, random numbers, or the order in
 ///    which a `HashMap` or `HashSet` is iterated. The state may contain these two.
 /// 3. `Serialize` writes all of the state that has any effect, and `Deserialize` reads it back.
