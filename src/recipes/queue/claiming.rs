@@ -13,7 +13,7 @@ use super::entry::Entry;
 use super::item::Claim;
 use super::request::Request;
 use crate::client::{ClientError, Multi};
-use crate::types::{Condition, CreateMode, ExpectedVersion};
+use crate::types::{CreateMode, ExpectedVersion};
 
 /// What has become of one claim.
 pub(super) enum Outcome {
@@ -86,6 +86,6 @@ pub(super) async fn claim(
 fn first_free<'a>(queue: &Queue, items: impl Iterator<Item = &'a (History, Entry)>) -> Multi {
     items.fold(queue.client.multi(), |multi, (_, Entry { name, .. })| {
         let exists = multi.check(queue.entries.child(name), ExpectedVersion::Any);
-        exists.create(queue.taken.child(name), "", CreateMode::EPHEMERAL).with_condition(Condition::OrElse)
+        exists.create(queue.taken.child(name), "", CreateMode::EPHEMERAL).end_alternative()
     })
 }

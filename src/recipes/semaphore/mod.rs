@@ -10,7 +10,7 @@ use std::time::Duration;
 use futures::FutureExt as _;
 
 use crate::client::{Client, ClientError, Multi, TaskKind};
-use crate::types::{Condition, CreateMode, ErrorCode, PathError, ZnodePath};
+use crate::types::{CreateMode, ErrorCode, PathError, ZnodePath};
 
 use super::exclusion::Kind;
 use super::place::{NameMarkers, Place, acquire_within, names, new_name};
@@ -107,8 +107,7 @@ impl Semaphore {
         let (Self { client, line, name, .. }, markers) = (self, Kind::Lock.markers());
         if let Some(take) = self.with_free_lease(client.multi().check_children(line, 0)).await? {
             let waiter = line.join(&new_name(client, markers).await?)?;
-            let multi =
-                take.with_condition(Condition::OrElse).create(waiter, name, CreateMode::EPHEMERAL_SEQUENTIAL);
+            let multi = take.end_alternative().create(waiter, name, CreateMode::EPHEMERAL_SEQUENTIAL);
             match Place::created_by(client, multi).await {
                 // Parents are missing, or the disks are full.
                 Err(ClientError::Refused(_)) => {}

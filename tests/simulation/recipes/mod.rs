@@ -7,6 +7,7 @@ mod config;
 mod containers;
 mod contention;
 mod enqueue;
+mod fences;
 mod full_disks;
 mod groups;
 mod guards;

@@ -23,12 +23,11 @@ impl ReferenceHistory {
         };
         let operations: Vec<_> =
             writes.iter().enumerate().map(|(index, write)| (write, conditions.of(index))).collect();
-        if operations.iter().all(|(_, condition)| *condition != Some(Condition::OrElse)) {
+        if !operations.iter().any(|(_, condition)| ends_alternative(*condition)) {
             return Ok(None);
         }
         let is_first_answer = self.at(reply.zxid).is_some_and(|entry| !entry.repeated);
-        for alternative in operations.split_inclusive(|(_, condition)| *condition == Some(Condition::OrElse))
-        {
+        for alternative in operations.split_inclusive(|(_, condition)| ends_alternative(*condition)) {
             let has_result = |((write, _), result): (&(&Write, _), &WriteResult)| match (write, result) {
                 (Write::Create { path, mode, .. }, WriteResult::Created { path: made, .. }) => {
                     made.as_str() == path.as_str()
@@ -106,7 +105,7 @@ impl ReferenceHistory {
             (Write::Create { mode, .. }, _) if mode.sequential => {
                 self.has_reason(&[], write, ErrorCode::NoNode, before)
             }
-            (_, None | Some(Condition::OrElse)) => [ErrorCode::NoNode, ErrorCode::NodeExists]
+            (_, None | Some(Condition::OrElse { .. })) => [ErrorCode::NoNode, ErrorCode::NodeExists]
                 .into_iter()
                 .any(|code| self.has_reason(&[], write, code, before)),
             (_, Some(_)) => true,
@@ -116,4 +115,8 @@ impl ReferenceHistory {
     fn has_more_children(&self, write: &Write, count: u32, zxid: Zxid) -> bool {
         self.tree.at(path_of(write), zxid).is_some_and(|node| node.stat.num_children.unsigned_abs() > count)
     }
+}
+
+const fn ends_alternative(condition: Option<Condition>) -> bool {
+    matches!(condition, Some(Condition::OrElse { .. }))
 }
