@@ -1,6 +1,6 @@
 //! The work that belongs to one term of a job, or to one attempt at a shard.
 //!
-//! The consumers, jobs and shards that are started inside such work end with it. A task-local value connects them, because the call
+//! The tasks, consumers, jobs and shards that are started inside such work end with it. A task-local value connects them, because the call
 //! that starts them gets neither the term nor the shard.
 
 use std::iter::successors;

@@ -143,3 +143,36 @@ fn consumer_of_a_shard_moves_with_it_between_two_items_also_from_a_nested_job() 
         });
     }
 }
+
+#[test]
+fn task_of_a_job_runs_once_after_an_outage_has_ended_the_term() {
+    check(0..1, async |world: World| {
+        let (running, terms) = (Arc::new(()), Arc::<Mutex<u32>>::default());
+        let shared = (Arc::downgrade(&running), Arc::clone(&terms));
+        let set_up = move |session: SessionScope| {
+            let (inside, (running, terms)) = (session.clone(), shared.clone());
+            session.lead(Leadership::new(session.client(), "/job").unwrap(), move |_| {
+                *terms.lock() += 1;
+                let running = running.upgrade();
+                inside.spawn(async move {
+                    let _running = running;
+                    std::future::pending().await
+                });
+                ready(Ok(()))
+            });
+            ready(Ok(()))
+        };
+        let apps: [App; 3] = start(&world, set_up).await;
+        until(&world, || *terms.lock() == 1).await;
+        for app in &apps {
+            app.host.isolate();
+        }
+        world.sleep(seconds(9)).await;
+        assert_eq!(Arc::strong_count(&running) - 1, 0);
+        for app in &apps {
+            app.host.rejoin();
+        }
+        until(&world, || *terms.lock() == 2).await;
+        assert_eq!(Arc::strong_count(&running) - 1, 1);
+    });
+}

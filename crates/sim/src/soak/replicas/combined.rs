@@ -1,5 +1,5 @@
 //! Work in which the recipes meet: locks and a leadership at one path, a configuration whose stream nobody polls, shards that panic, a
-//! consumer inside a job, and delayed items.
+//! consumer and a task inside a job, and delayed items.
 //!
 //! Its checks rely on fenced writes and on the ensemble's timestamps, so they hold under any fault. The file uses nothing of the
 //! simulator, because the tests of `explore` include it too.
@@ -10,6 +10,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
+use futures::FutureExt as _;
+use futures::channel::oneshot;
 use parking_lot::Mutex;
 use quorate::client::Multi;
 use quorate::recipes::{
@@ -49,6 +51,7 @@ impl Progress {
 /// The work of one session.
 #[derive(Clone)]
 pub(super) struct Combined {
+    session: SessionScope,
     client: Client,
     rng: Arc<Mutex<SeededRng>>,
     progress: Arc<Mutex<Progress>>,
@@ -64,6 +67,7 @@ impl Combined {
     ) -> Result<(), BoxError> {
         let client = session.client();
         let all = Self {
+            session: session.clone(),
             client: client.clone(),
             rng: Arc::new(Mutex::new(rng)),
             progress,
@@ -115,8 +119,15 @@ impl Combined {
             0 => self.count_with(&Lock::new(client, CONTENDED)?.acquire().await?).await,
             1 => self.count_with(&*RwLock::new(client, CONTENDED)?.write().await?).await,
             2 => {
-                let lead = |term: Term| async move { self.count(|multi| term.write(|_| multi)).await };
-                Leadership::new(client, CONTENDED)?.lead(lead).await?
+                let (is_held, is_over) = oneshot::channel::<()>();
+                let is_over = is_over.shared();
+                let lead = |term: Term| {
+                    self.session.spawn(self.clone().end_with_the_term(is_over.clone()));
+                    async move { self.count(|multi| term.write(|_| multi)).await }
+                };
+                let counted = Leadership::new(client, CONTENDED)?.lead(lead).await;
+                drop(is_held);
+                counted?
             }
             _ => {
                 let guard = RwLock::new(client, CONTENDED)?.read().await?;
@@ -127,6 +138,12 @@ impl Combined {
                     .map(|_| None)
             }
         }
+    }
+
+    async fn end_with_the_term(self, is_over: impl Future) -> Result<(), BoxError> {
+        is_over.await;
+        (self.violated)("a task outlives the term in which it was spawned");
+        Ok(())
     }
 
     async fn count_with(&self, guard: &Guard) -> Result<Option<i32>, RecipeError> {
