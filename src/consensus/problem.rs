@@ -210,7 +210,7 @@ pub enum EnsembleProblem {
     /// A client of this server cannot decode a live configuration.
     #[error(
         "the configuration in {path:?} cannot be decoded: {cause:?}. Running processes keep their last valid value, but newly started \
-         ones use the initial value. Write a valid value to the znode"
+         ones wait for a valid one, unless they use `open_or_initial`. Write a valid value to the znode, for example with `quorate shell`"
     )]
     #[non_exhaustive]
     InvalidConfig {

@@ -43,6 +43,28 @@ fn last_good_configuration_stays_while_the_new_one_cannot_be_decoded() {
 }
 
 #[test]
+fn follow_waits_until_undecodable_data_is_corrected_or_deleted() {
+    check(SEEDS, async |world: World| {
+        let (client, operator) = (world.client(), world.client());
+        for (correction, expected) in [(Some("10"), 10), (None, 5)] {
+            operator.put("/limit", "1O").await.unwrap();
+            client.sync().await.unwrap();
+            let mut following = std::pin::pin!(Config::follow(&client, "/limit", 5));
+            for _ in 0..2 {
+                assert!(world.timeout(TIMEOUT, &mut following).await.is_none());
+                operator.put("/limit", "ten").await.unwrap();
+            }
+            match correction {
+                Some(data) => drop(operator.put("/limit", data).await.unwrap()),
+                None => operator.delete("/limit").await.unwrap(),
+            }
+            assert_eq!(*following.await.unwrap().get(), expected);
+        }
+        assert_nothing_left(&world, &client).await;
+    });
+}
+
+#[test]
 fn undecodable_data_at_the_start_leaves_the_initial_value() {
     check(SEEDS, async |world: World| {
         let client = world.client();
@@ -50,12 +72,11 @@ fn undecodable_data_at_the_start_leaves_the_initial_value() {
         assert!(matches!(Config::open(&client, "/limit", 5).await, Err(RecipeError::Undecodable { .. })));
         let (config, mut changes) = Config::open_or_initial(&client, "/limit", 5).await.unwrap();
         assert!(matches!(changes.next().await, Some(Err(RecipeError::Undecodable { .. }))));
-        let following = Config::follow(&client, "/limit", 5).await.unwrap();
-        assert_eq!((*config.get(), *following.get()), (5, 5));
+        assert_eq!(*config.get(), 5);
         client.put("/limit", "10").await.unwrap();
         world.sleep(TIMEOUT).await;
-        assert_eq!(*following.get(), 10);
-        drop((config, changes, following));
+        assert_eq!(*config.get(), 10);
+        drop((config, changes));
         assert_nothing_left(&world, &client).await;
     });
 }

@@ -35,7 +35,7 @@ async fn by_default_no_route_shows_data_or_a_path_other_than_a_label_of_work() {
     let client = service.client().unwrap();
     let _guard = Lock::new(&client, "/app/lock").unwrap().named("confidential").acquire().await.unwrap();
     client.put("/app/limit", r#""confidential""#).await.unwrap();
-    let _invalid = Config::follow(&client, "/app/limit", 0).await.unwrap();
+    let _invalid = Config::open_or_initial(&client, "/app/limit", 0).await.unwrap();
     until_shown(&private, "/api/work", &["poison"]).await;
     until_shown(&private, "/api/overview", &["/app/limit"]).await;
     until_shown(&public, "/api/overview", &["cannot be decoded"]).await;

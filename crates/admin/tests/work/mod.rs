@@ -173,7 +173,7 @@ async fn page_shows_problems_without_values_or_protected_paths() {
     let mut configs = Vec::new();
     for path in ["/limit", "/private/key"] {
         client.put(path, r#""confidential""#).await.unwrap();
-        configs.push(Config::follow(&client, path, 0).await.unwrap());
+        configs.push(Config::open_or_initial(&client, path, 0).await.unwrap());
     }
     let text = until_shown(&admin, "/api/overview", &["decoded (the log", "/limit", "(protected)"]).await;
     assert!(!text.contains("confidential") && !text.contains("/private"), "{text}");

@@ -245,3 +245,31 @@ fn session_that_waits_behind_its_own_guard_of_a_different_recipe_is_warned() {
         log.assert_count(&["a different recipe of its own session", "/index"], 1);
     });
 }
+
+#[test]
+fn replica_that_restarts_after_a_typo_says_why_it_waits_until_a_tool_corrects_the_node() {
+    check(0..1, async |world: World| {
+        let log = Log::start(Level::WARN);
+        let set_up = async |session: SessionScope| {
+            let days = Config::follow(session.client(), "/days", 7).await?;
+            session.client().put("/days-in-use", days.get().to_string()).await?;
+            Ok(())
+        };
+        let [app]: [App; 1] = start(&world, set_up).await;
+        app.client().put("/days", "365 days").await.unwrap();
+        app.host.restart();
+        world.sleep(seconds(30)).await;
+        assert!(app.service.current().is_err());
+        log.assert_count(&["waiting for a valid configuration", "/days", "trailing characters"], 1);
+        let problems = format!("{:?}", app.service.node().unwrap().problems().await.unwrap());
+        assert!(problems.contains("/days") && problems.contains("trailing characters"), "{problems}");
+
+        world.host("tool", |_| async {
+            let client = quorate::Client::builder("app:7100").secret([7; 32]).await?;
+            client.put("/days", "365").await?;
+            Ok::<_, BoxError>(())
+        });
+        until(&world, || app.service.current().is_ok()).await;
+        assert_eq!(app.client().get("/days-in-use").await.unwrap().bytes(), "365");
+    });
+}
