@@ -1,6 +1,7 @@
 //! The [`Stage`] of a session, which all its work awaits, and the work that its drain waits for.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
@@ -14,6 +15,8 @@ use crate::recipes::context::{Permit, Service, Stage};
 pub(super) struct Progress {
     stage: Mutex<Stage>,
     has_advanced: Notify,
+    /// Whether the session has had shards, or an instance in a registry.
+    is_routed_to: AtomicBool,
     /// The clients that request handlers have, and the consumers. In a drain, each of those returns after its current item.
     pub(super) handlers: TaskTracker,
     /// The periodic jobs. In a drain, each stops after its current run.
@@ -23,11 +26,21 @@ pub(super) struct Progress {
 impl Progress {
     pub(super) fn new() -> Arc<Self> {
         let (stage, has_advanced) = (Mutex::new(Stage::SettingUp), Notify::new());
-        Arc::new(Self { stage, has_advanced, handlers: tracker(), runs: tracker() })
+        Arc::new(Self {
+            stage,
+            has_advanced,
+            is_routed_to: AtomicBool::new(false),
+            handlers: tracker(),
+            runs: tracker(),
+        })
     }
 
     pub(super) fn stage(&self) -> Stage {
         *self.stage.lock()
+    }
+
+    pub(super) fn is_routed_to(&self) -> bool {
+        self.is_routed_to.load(Ordering::Relaxed)
     }
 
     pub(super) fn enter(&self, stage: Stage) {
@@ -63,6 +76,10 @@ impl Service for Arc<Progress> {
 
     fn track_item(&self) -> Permit {
         Box::new(self.handlers.token())
+    }
+
+    fn record_routing(&self) {
+        self.is_routed_to.store(true, Ordering::Relaxed);
     }
 
     fn reached(&self, stage: Stage) -> BoxFuture<'_, ()> {

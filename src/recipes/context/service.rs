@@ -37,6 +37,9 @@ pub(crate) trait Service: Send + Sync {
     /// Makes a drain wait for an item, until the result is dropped.
     fn track_item(&self) -> Permit;
 
+    /// Records that other processes find this one through the session, so that a drain gives them time to notice its end.
+    fn record_routing(&self);
+
     /// Waits until the session has reached `stage`, or a later one.
     fn reached(&self, stage: Stage) -> BoxFuture<'_, ()>;
 }
@@ -81,6 +84,13 @@ impl Client {
     /// Calls [`Service::track_item`].
     pub(crate) fn track_item(&self) -> Option<Permit> {
         Context::of(self).service.get().map(|service| service.track_item())
+    }
+
+    /// Calls [`Service::record_routing`].
+    pub(crate) fn record_routing(&self) {
+        if let Some(service) = Context::of(self).service.get() {
+            service.record_routing();
+        }
     }
 
     pub(crate) fn service_has_reached(&self, stage: Stage) -> bool {

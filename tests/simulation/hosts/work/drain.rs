@@ -15,7 +15,7 @@ use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 use tracing::Level;
 
-use super::support::{App, Log, check, seconds, start_with, until};
+use super::support::{App, Log, check, seconds, start, start_with, until};
 
 const PERIOD: Duration = seconds(6);
 const HOUR: Duration = seconds(3_600);
@@ -306,4 +306,37 @@ fn drain_waits_for_the_item_of_a_loop_of_the_program_and_begins_none_that_it_wou
         let (begun, done) = *counts.lock();
         assert_eq!(begun, done);
     });
+}
+
+#[test]
+fn default_drain_serves_for_a_second_after_its_shards_or_its_instance_have_gone() {
+    for (work, expected) in [("shards", 1), ("instance", 1), ("neither", 0)] {
+        check(0..1, async |world: World| {
+            let set_up = move |session: SessionScope| async move {
+                let client = session.client().clone();
+                if work == "shards" {
+                    let shards = quorate::recipes::Shards::new(&client, "/shards", 3)?;
+                    session
+                        .serve_shards(shards, client.connected().await?.to_string(), async |_| Ok(()))
+                        .await?;
+                } else if work == "instance" {
+                    let registry = quorate::recipes::Registry::new(&client, "/services")?;
+                    let instance = registry.instance("api", client.connected().await?.to_string(), "");
+                    let open = move || std::future::ready(Ok::<_, std::convert::Infallible>(client.clone()));
+                    let (registration, driver) = registry.register(open, &instance)?;
+                    session.spawn(async move {
+                        let _registration = registration;
+                        Ok(driver.await?)
+                    });
+                }
+                Ok(())
+            };
+            let [app, _second, _third]: [App; 3] = start(&world, set_up).await;
+            world.sleep(seconds(5)).await;
+            let signalled = world.now();
+            app.signal();
+            until(&world, || app.service.current().is_err()).await;
+            assert_eq!(world.now().since(signalled).as_secs(), expected, "{work}");
+        });
+    }
 }

@@ -5,7 +5,7 @@ use std::future::ready;
 use quorate::recipes::{Instances, Registry};
 use quorate::service::{BoxError, SessionScope};
 
-use super::draws::{millis, seconds};
+use super::draws::millis;
 use super::service::Service;
 use crate::CoveragePoint;
 use crate::soak::deployment::Deployment as _;
@@ -20,10 +20,7 @@ pub(super) fn start(service: &Service, index: usize, session: &SessionScope) -> 
         let _registration = registration;
         Ok(driver.await?)
     });
-    // With a shorter pause, callers need not notice in time.
-    if service.setup.drain_pause >= seconds(1) {
-        session.spawn(call(service.clone(), registry.instances("app")?));
-    }
+    session.spawn(call(service.clone(), registry.instances("app")?));
     Ok(())
 }
 
