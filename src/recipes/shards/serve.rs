@@ -114,7 +114,7 @@ impl Shards {
     }
 
     /// Sets how long the work for a shard may continue after [`Shard::moving`], for example to save its state. By default, work
-    /// that has awaited `moving` gets five seconds, and other work is dropped at once. The next owner waits meanwhile.
+    /// gets five seconds once the work for any of this member's shards has awaited `moving`. Until then, it is dropped at once. The next owner waits meanwhile.
     #[must_use]
     pub fn grace(self, grace: Duration) -> Self {
         Self { grace: Some(grace), ..self }

@@ -104,3 +104,17 @@ fn state_that_contains_a_shard_is_freed_after_a_move_or_a_loss() {
         });
     }
 }
+
+#[test]
+fn work_that_is_still_loading_gets_the_grace_once_other_work_has_awaited_a_move() {
+    check(0..1, async |world: World| {
+        let (shards, saved) = (Shards::new(&world.client(), "/shards", 2).unwrap(), AtomicU32::new(0));
+        let work = async |shard: Shard| {
+            world.sleep(SECOND * 3 * shard.number()).await;
+            shard.moving().await;
+            saved.fetch_add(1, Ordering::Relaxed);
+        };
+        shards.serve_until("only", world.sleep(2 * SECOND), work).await.unwrap();
+        assert_eq!(saved.into_inner(), 2);
+    });
+}
