@@ -13,7 +13,7 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until, timeout};
 
 use super::autopilot::{Autopilot, Failure, Input, Output, Report, Target};
-use crate::transport::links::{CallError, Endpoint, FIRST_LOOKUP_TIMEOUT, Port};
+use crate::transport::links::{CallError, Callee, Endpoint, FIRST_LOOKUP_TIMEOUT, Port};
 use crate::types::{Time, UPGRADE_ADVICE};
 
 /// The autopilot, for the driver, the tasks that answer calls, and the host.
@@ -127,13 +127,13 @@ async fn call(endpoint: Arc<Endpoint>, target: Target, question: Box<Report>) ->
     let answer = match endpoint.call(&target.address, &question.encode().unwrap_or_default()).await {
         Ok(answer) => Report::decode(&answer).ok_or_else(|| Failure {
             cause: format!("its report is invalid; if it runs an older release, {UPGRADE_ADVICE}"),
-            is_stranger: true,
+            callee: Callee::Stranger,
         }),
-        Err(CallError { error, is_stranger }) => Err(Failure { cause: error.to_string(), is_stranger }),
+        Err(CallError { error, callee }) => Err(Failure { cause: error.to_string(), callee }),
     };
     Input::Answered(target, answer)
 }
 
 const fn failure(cause: String) -> Failure {
-    Failure { cause, is_stranger: false }
+    Failure { cause, callee: Callee::Unknown }
 }

@@ -8,7 +8,7 @@ use tokio::time::timeout;
 
 use super::frames::{FrameReader, Stream};
 use super::greeting::{ANSWER_LEN, Greeting};
-use super::{CallError, ConnectionRefusal, Endpoint, LinkError, Tls, describe, hello};
+use super::{CallError, Callee, ConnectionRefusal, Endpoint, LinkError, Tls, describe, hello};
 use crate::types::{ServerId, VersionRange};
 
 pub(super) const PROTOCOL: Greeting = Greeting { magic: *b"QRT-call", versions: VersionRange::new(1, 1) };
@@ -27,9 +27,9 @@ impl Endpoint {
     pub(crate) async fn call(&self, resolved: &str, question: &[u8]) -> Result<Bytes, CallError> {
         let answer = self.ask(resolved, question).await;
         let tls = match &answer {
-            Err(CallError { is_stranger: false, error: LinkError::Handshake(_) }) => self.tls.as_ref(),
+            Err(CallError { callee: Callee::Unknown, error: LinkError::Handshake(_) }) => self.tls.as_ref(),
             // A server without TLS closes the stream during that handshake.
-            Err(CallError { is_stranger: false, error: LinkError::Tls(_) }) => None,
+            Err(CallError { callee: Callee::Unknown, error: LinkError::Tls(_) }) => None,
             _ => return answer,
         };
         let limit = self.limits.connect + self.limits.handshake;

@@ -144,13 +144,20 @@ pub(crate) fn describe(error: &io::Error) -> String {
 /// Why a call to a replica has failed.
 pub(crate) struct CallError {
     pub(crate) error: LinkError,
-    /// Whether a process has answered, but with another secret, certificate or protocol, or as a server with a fixed list.
-    pub(crate) is_stranger: bool,
+    pub(crate) callee: Callee,
+}
+
+/// What a failed call shows about the process at its address.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Callee {
+    Unknown,
+    /// A process has answered, but with another secret, certificate, protocol or name, or as a server with a fixed list.
+    Stranger,
 }
 
 impl CallError {
     pub(super) const fn stranger(error: LinkError) -> Self {
-        Self { error, is_stranger: true }
+        Self { error, callee: Callee::Stranger }
     }
 
     /// Returns `error`, which the failure `cause` of a stream has led to.
@@ -161,13 +168,13 @@ impl CallError {
             of_tls,
             Some(AlertReceived(_) | InvalidCertificate(_) | InvalidMessage(_) | PeerIncompatible(_))
         );
-        Self { error, is_stranger }
+        Self { error, callee: if is_stranger { Callee::Stranger } else { Callee::Unknown } }
     }
 }
 
 impl From<LinkError> for CallError {
     fn from(error: LinkError) -> Self {
-        Self { error, is_stranger: false }
+        Self { error, callee: Callee::Unknown }
     }
 }
 

@@ -3,6 +3,7 @@ use std::time::Duration;
 
 use super::super::{AssignedId, Autopilot, Failure, Input, Output, Record, Report, Settings, Target};
 use crate::server::ReplicaError;
+use crate::transport::links::Callee;
 use crate::types::{ClusterId, SeededRng, Time};
 
 /// The replica `n` has the address `app-n:1`. The name `app:1` resolves to the first `listed` of them.
@@ -147,7 +148,8 @@ impl Net {
                 let callee =
                     self.replicas.iter().position(|it| it.settings.address == target.address).unwrap();
                 let is_stranger = self.replicas[callee].is_stranger != self.replicas[caller.0].is_stranger;
-                let mut answer = Err(Failure { cause: "refused".to_owned(), is_stranger });
+                let found = if is_stranger { Callee::Stranger } else { Callee::Unknown };
+                let mut answer = Err(Failure { cause: "refused".to_owned(), callee: found });
                 if !is_stranger {
                     self.step(callee, |autopilot| {
                         autopilot.handle_input(now, Input::Called(question));
