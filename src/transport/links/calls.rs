@@ -2,6 +2,8 @@
 //!
 //! The caller sends a [`Greeting`] and one frame. The other side sends the answer to the greeting, and one frame.
 
+use std::io::ErrorKind;
+
 use bytes::Bytes;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::time::timeout;
@@ -54,12 +56,17 @@ impl Endpoint {
         Ok(hello::decode_answer(&answer).is_some())
     }
 
-    async fn connect(&self, resolved: &str) -> Result<Box<dyn Stream>, LinkError> {
+    async fn connect(&self, resolved: &str) -> Result<Box<dyn Stream>, CallError> {
         self.check_address(resolved)?;
-        timeout(self.limits.connect, self.network.connect(resolved))
-            .await
-            .map_err(|_| LinkError::Timeout("connecting"))?
-            .map_err(|error| LinkError::Connect(format!("{resolved}: {error}")))
+        let connected = timeout(self.limits.connect, self.network.connect(resolved)).await;
+        connected.map_err(|_| LinkError::Timeout("connecting"))?.map_err(|error| CallError {
+            callee: if error.kind() == ErrorKind::ConnectionRefused {
+                Callee::Absent
+            } else {
+                Callee::Unknown
+            },
+            error: LinkError::Connect(format!("{resolved}: {error}")),
+        })
     }
 
     async fn ask(&self, resolved: &str, question: &[u8]) -> Result<Bytes, CallError> {

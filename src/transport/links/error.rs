@@ -151,6 +151,8 @@ pub(crate) struct CallError {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Callee {
     Unknown,
+    /// The host has refused the connection, so no process listens there. A frozen one would still accept it.
+    Absent,
     /// A process has answered, but with another secret, certificate, protocol or name, or as a server with a fixed list.
     Stranger,
 }

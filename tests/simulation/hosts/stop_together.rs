@@ -115,3 +115,25 @@ fn replica_that_drains_for_long_or_is_cut_off_holds_the_others_for_at_most_five_
         });
     }
 }
+
+#[test]
+fn voters_wait_for_an_overdue_observer_only_if_it_may_still_run() {
+    let faults: [(fn(&Host), _); 2] = [(Host::crash, 0..10), (Host::pause, 20..30)];
+    for (fault, expected) in faults {
+        check(0..1, async |world: World| {
+            let voters = super::support::Replica::three(&world);
+            voters[0].ready(&world).await;
+            let observer = super::support::Replica::start(&world, 3);
+            observer.ready(&world).await;
+            world.sleep(seconds(2)).await;
+            fault(&observer.host);
+            // That is two seconds less than `replace_after`.
+            world.sleep(seconds(8)).await;
+            let signalled = world.now();
+            let stop = async |server: Server| (None, server.stop().await);
+            futures::future::join_all(voters.iter().map(|voter| voter.take(stop))).await;
+            let took = world.now().since(signalled);
+            assert!(expected.contains(&took.as_secs()), "{took:?}");
+        });
+    }
+}

@@ -125,6 +125,7 @@ impl MemberClocks {
             leaving: with_intent(&running, Intent::is_leaving),
             failed: with_intent(&known, Intent::has_failed),
             yielding,
+            exited: overdue.iter().copied().filter(|server| roster.has_exited(*server)).collect(),
             overdue,
             stable,
         }

@@ -26,6 +26,8 @@ pub(super) struct Situation {
     pub(super) yielding: BTreeSet<ServerId>,
     /// The members that have been absent for so long that they should be removed.
     pub(super) overdue: BTreeSet<ServerId>,
+    /// Those of them whose process has certainly ended. The others may only be frozen or partitioned.
+    pub(super) exited: BTreeSet<ServerId>,
     /// The servers that stay, and have been synced for a while.
     pub(super) stable: BTreeSet<ServerId>,
 }
@@ -77,7 +79,7 @@ impl Situation {
             self.is_dead(server) || is_away
         } else {
             // The stopping voters wait for an observer only while it is a member.
-            self.is_dead(server) && !self.is_quorum_stopping()
+            self.is_dead(server) && (self.exited.contains(&server) || !self.is_quorum_stopping())
         }
     }
 
@@ -271,6 +273,7 @@ mod tests {
             yielding: none.clone(),
             failed: none.clone(),
             overdue: none.clone(),
+            exited: none.clone(),
             stable: none,
         }
     }
@@ -298,6 +301,17 @@ mod tests {
         assert_eq!(stopping("1A 4d", &[1], &[1]), list("1A 4d"));
         assert_eq!(stopping("1A 2B 3C 4d", &[1, 2, 3], &[1, 2]), list("1A 2B 3C 4d"));
         assert_eq!(stopping("1A 2B 3C 4d", &[1, 2, 3], &[1]), list("1A 2B 3C"));
+    }
+
+    #[test]
+    fn overdue_observer_that_has_exited_goes_although_the_quorum_needs_a_successor() {
+        let situation = Situation {
+            overdue: ids(&[4]),
+            exited: ids(&[4]),
+            stopping: ids(&[1]),
+            ..situation("1A 4d", &[1], "")
+        };
+        assert_eq!(plan(&situation), list("1A"));
     }
 
     #[test]
