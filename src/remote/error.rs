@@ -22,11 +22,8 @@ pub enum ConnectError {
         /// What went wrong.
         reason: String,
     },
-    /// The server uses another protocol, for example only ZooKeeper's.
-    #[error(
-        "{server} is not a quorate server, or does not accept remote clients, or requires SASL, TLS or a secret; check the address and the port, \
-         and whether the server has reached its connection limit"
-    )]
+    /// The server has answered in another protocol.
+    #[error("{server} is not a quorate server, or requires TLS or a secret; check the address and the port")]
     NotQuorate {
         /// The server.
         server: String,

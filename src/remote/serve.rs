@@ -515,7 +515,7 @@ mod tests {
                 accepts_read_only: false,
             });
             let open_session = async {
-                greet(&mut client, "server").await.unwrap();
+                greet(&mut client, "server", "it is closed").await.unwrap();
                 client.write_all(&codec::encode_frame(&open).unwrap()).await.unwrap();
             };
             let service = RemoteClients::new(node);

@@ -293,6 +293,7 @@ fn server_of_another_kind_is_reported() {
         tokio::spawn(async move {
             while let Ok((mut stream, _)) = listener.accept().await {
                 let _received = stream.read(&mut [0; 100]).await;
+                let _sent = stream.write_all(b"HTTP/1.1 400 Bad Request\r\n\r\n").await;
             }
         });
         let error = Client::connect(&server).await.unwrap_err();

@@ -90,7 +90,8 @@ impl AccessOptions {
 pub(crate) async fn connect(builder: ClientBuilder, servers: &str) -> Result<Client, Box<dyn Error>> {
     let seconds = CONNECT_TIMEOUT.as_secs();
     let late = format!(
-        "{servers} has not answered within {seconds} s; is the address correct, and is there a quorum?"
+        "{servers} has not answered within {seconds} s; is the address correct, and is there a quorum? If the servers require \
+         a secret, use --secret-file"
     );
     match timeout(CONNECT_TIMEOUT, builder).await.map_err(|_| late)? {
         Err(error @ ConnectError::NotQuorate { .. }) => {

@@ -29,6 +29,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream, copy, copy_
 use tokio::time::{Instant, sleep, timeout};
 
 use super::support::{Replica, check, seconds};
+use super::work::support::Log;
 
 const SERVERS: [&str; 3] = ["app-0.app", "app-1.app", "app-2.app"];
 
@@ -515,4 +516,38 @@ fn crowd_is_served_although_its_overlapping_dials_exceed_the_limit_of_handshakes
         assert_eq!(failure, Ok(None));
         assert!(took < seconds(10), "{took:?}");
     });
+}
+
+#[test]
+fn worker_outlasts_a_balancer_that_accepts_and_closes_and_says_what_it_gets() {
+    for (secret, port, message) in
+        [(Some([7; 32]), 7100, "ended during the TLS handshake"), (None, 2181, "without an answer")]
+    {
+        check(0..1, async |world: World| {
+            let log = Log::start(tracing::Level::WARN);
+            let servers = ensemble(&world, &SERVERS[..1]).await;
+            servers[0].host.crash();
+            world.host("balancer", move |_| async move {
+                let mut connections = net::listen(port)?;
+                while let Some(mut front) = connections.next().await.transpose()? {
+                    tokio::spawn(async move {
+                        let mut back = net::connect(&format!("{}:{port}", SERVERS[0])).await?;
+                        copy_bidirectional(&mut front, &mut back).await
+                    });
+                }
+                Ok::<_, BoxError>(())
+            });
+            let connected = on_host(&world, async move {
+                let builder = Client::builder(format!("balancer:{port}"));
+                match secret {
+                    Some(secret) => builder.secret(secret).await.map(drop),
+                    None => builder.await.map(drop),
+                }
+            });
+            world.sleep(seconds(30)).await;
+            assert!(log.count(&["a client cannot connect", message]) > 0);
+            servers[0].host.restart();
+            assert_eq!(connected.await, Ok(()));
+        });
+    }
 }

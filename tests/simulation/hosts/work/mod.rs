@@ -14,5 +14,5 @@ mod periodic;
 mod queue_under_faults;
 mod reports;
 mod shards;
-mod support;
+pub mod support;
 mod under_faults;

@@ -51,7 +51,13 @@ impl StreamNetwork for Gateway {
         }
         let mut target = dialled;
         if Balancer::is_at(dialled.ip()) {
-            target.set_ip(self.worker.balancer.choose().ok_or(io::ErrorKind::ConnectionRefused)?);
+            let refused = io::Error::from(io::ErrorKind::ConnectionRefused);
+            match self.worker.balancer.choose() {
+                Some(backend) => target.set_ip(backend),
+                // A proxy has accepted the connection by now, and closes it.
+                None if dialled.ip() == PROXY_IP => return Ok(link.attach(ready(Err(refused)))),
+                None => return Err(refused),
+            }
         }
         self.worker.note(|| format!("dials {target}"));
         if self.worker.would_mistake(target.ip()) {

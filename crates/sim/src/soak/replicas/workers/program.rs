@@ -13,6 +13,7 @@ use futures::{FutureExt as _, StreamExt as _};
 use quorate::Client;
 use quorate::client::SessionState;
 use quorate::recipes::{Guard, Lock};
+use quorate::remote::ConnectError;
 use quorate::service::BoxError;
 
 use super::super::draws::{millis, seconds};
@@ -48,7 +49,12 @@ impl Worker {
         let (world, names) = (&self.service.world, self.names());
         self.resolver.begin_client(&names);
         let connecting = client_builder(&self.service, &names)?.into_future();
-        let client = world.timeout(START_TIME, connecting).await.ok_or("no server accepts it")??;
+        let connected = world.timeout(START_TIME, connecting).await.ok_or("no server accepts it")?;
+        if let Err(error @ (ConnectError::NoReplica { .. } | ConnectError::NotQuorate { .. })) = &connected {
+            self.service
+                .violated("WorkerKeepsLock", &format!("a worker with a correct address gives up: {error}"));
+        }
+        let client = connected?;
         let (asked, guard) =
             world.timeout(START_TIME, self.acquire(&client)).await.ok_or("it has no lock")??;
         self.hold(&client, &names, asked, &guard).await;
