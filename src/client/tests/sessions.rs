@@ -265,25 +265,16 @@ fn expiry_by_the_quorum_fails_all_calls() {
 }
 
 #[test]
-fn session_ends_when_all_servers_in_a_row_lack_what_the_client_has_seen() {
-    let mut world = World::with(2, options());
-    let mut link = world.attach();
+fn session_outlasts_refusals_for_a_different_history_at_its_only_address() {
+    let mut world = World::with(1, options());
+    world.attach().close(CloseReason::NotServing);
     let call = world.issue(world.client.get("/a"));
-    link.close(CloseReason::NotServing);
-    world.run();
-    for (server, reason) in [
-        (1, CloseReason::OtherHistory),
-        (0, CloseReason::NotServing),
-        (1, CloseReason::OtherHistory),
-        (0, CloseReason::OtherHistory),
-    ] {
-        assert!(call.is_open() && world.client.state() == SessionState::Disconnected);
+    for _ in 0..3 {
         world.advance(TIMEOUT / 9);
-        world.attempt(server).unwrap().1.close(reason);
+        world.attempt(0).unwrap().1.close(CloseReason::OtherHistory);
         world.run();
+        assert!(call.is_open() && world.client.state() == SessionState::Disconnected);
     }
-    assert_eq!(call.take(), Some(Err(ClientError::OtherHistory)));
-    assert_eq!(world.client.state(), SessionState::Expired);
 }
 
 /// Lets server 0 refuse the client because of its history, and server 1 because it is down, for about `duration`.

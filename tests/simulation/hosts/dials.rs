@@ -425,8 +425,8 @@ fn client_learns_that_its_session_has_expired_although_every_second_dial_gets_no
 }
 
 #[test]
-fn session_ends_immediately_only_if_every_listed_server_has_a_different_history() {
-    for (second, expected) in [("other-0.other", 0..1), (DEAD, 10..12)] {
+fn session_ends_after_its_timeout_if_it_reaches_only_a_different_history() {
+    for second in ["other-0.other", DEAD] {
         check(0..1, async |world: World| {
             let (own, routes) = (ensemble(&world, &SERVERS[..1]).await, Routes::default());
             let _other = ensemble(&world, &["other-0.other"]).await;
@@ -440,7 +440,7 @@ fn session_ends_immediately_only_if_every_listed_server_has_a_different_history(
             let began = world.now();
             assert_eq!(client.sync().await.err(), Some(ClientError::OtherHistory));
             let took = world.now().since(began);
-            assert!(expected.contains(&took.as_secs()), "{took:?}");
+            assert!((10..12).contains(&took.as_secs()), "{took:?}");
         });
     }
 }
