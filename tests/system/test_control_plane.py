@@ -5,6 +5,7 @@ import shutil
 import time
 from pathlib import Path
 
+import grpc
 from harness.namespaces import Lan, run_on
 from harness.sandbox import kill, run, stop, until
 from harness.web import are_ready
@@ -67,6 +68,26 @@ def test_watcher_misses_no_change_through_rollouts_kills_and_a_partition(sandbox
     counts = service.await_watcher()
     assert counts["gaps"] == 0
     print(f"the watcher has received all {counts['acknowledged']} acknowledged changes")
+
+
+def test_client_with_default_settings_leaves_a_replica_that_has_lost_its_session(sandbox):
+    service = Service(sandbox)
+
+    def is_answered(channel):
+        try:
+            channel.unary_unary("/plane.Plane/List")(b"", timeout=1)
+        except grpc.RpcError:
+            return False
+        return True
+
+    with grpc.insecure_channel("ipv4:" + ",".join(service.addresses)) as channel:
+        until("the first replica answers", lambda: is_answered(channel))
+        run_on(service.hosts[0], " && ".join(f"ip route add blackhole {ip}" for ip in service.ips[1:]))
+        until("the client's replica is cut off", lambda: not is_answered(channel))
+        cut_off = time.monotonic()
+        until("another replica answers", lambda: is_answered(channel))
+        print(f"answers resume {time.monotonic() - cut_off:.1f} s after the first failed call")
+        assert all(is_answered(channel) for _ in range(25))
 
 
 def test_tools_work_at_the_port_of_the_api(sandbox):

@@ -33,14 +33,15 @@ use axum::serve::Listener;
 use futures::stream::{self, BoxStream};
 use futures::{FutureExt as _, Stream, StreamExt as _};
 use quorate::client::ClientError;
+use quorate::recipes::RecipeError;
 use quorate::service::{BoxError, ServiceHandle, SessionScope, Unavailable, shutdown_signal};
 use quorate::transport::streams::Streams;
 use quorate::{ErrorCode, ServerBuilder};
 use quorate_admin::AdminService;
 use tokio_util::sync::CancellationToken;
-use tonic::Status;
 use tonic::service::Routes;
 use tonic::transport::server::Connected;
+use tonic::{Code, Status};
 
 const QUORUM_PATH: &str = "/quorum";
 
@@ -115,12 +116,16 @@ impl<T: Send + Sync + 'static> GrpcService<T> {
 
     /// Serves `routes` at `listener`, and [runs](ServiceHandle::run) the service until SIGTERM or Ctrl-C. Call it once.
     ///
-    /// The port also has the service `grpc.health.v1.Health`, which reports the replica's readiness under the empty name, and the
-    /// [metrics and health checks](AdminService) below `/quorate/`.
+    /// The port also has the [metrics and health checks](AdminService) below `/quorate/`, and the service `grpc.health.v1.Health`. That
+    /// answers for the empty name and for each service of `routes`. It reports `SERVING` once the replica is ready, and until the shutdown
+    /// begins or [`current`](Self::current) fails, so also during an ordinary failover.
     ///
-    /// When the shutdown begins, the readiness check fails, and every connection gets GOAWAY, so that its client reconnects elsewhere.
-    /// That also happens while the replica has no session. The drain waits for the calls of `routes`. The port keeps accepting connections
-    /// until the server has stopped, because it may carry the quorum.
+    /// When the shutdown begins, the readiness check fails, and every connection gets GOAWAY, so that its client reconnects elsewhere. The
+    /// drain waits for the calls of `routes`. The port keeps accepting connections until the server has stopped, because it may carry the
+    /// quorum.
+    ///
+    /// While `current` fails, connections get GOAWAY too, and new ones get only HTTP/1.1. gRPC's default policy would otherwise stay at the
+    /// first address that completes a handshake. So use the HTTP checks for a liveness or startup probe.
     ///
     /// A call ends when its client cancels it, as clients do at their deadline. The server does not read `grpc-timeout`.
     ///
@@ -142,13 +147,11 @@ impl<T: Send + Sync + 'static> GrpcService<T> {
         let stopped = CancellationToken::new();
         // Dropping this future closes the port too.
         let closing = [&self.draining, &stopped].map(|token| token.clone().drop_guard());
+        let routes = routes.into_axum_router();
+        let health = self.clone().spawn_health(routes.clone(), stopped.clone()).await;
         let routes = routes
-            .into_axum_router()
             .layer(self.handle.drain_layer())
-            .route_service(
-                "/grpc.health.v1.Health/{call}",
-                health::spawn(self.admin.clone(), stopped.clone()).await,
-            )
+            .route_service("/grpc.health.v1.Health/{call}", health)
             .route_service(QUORUM_PATH, self.streams())
             .nest_service("/quorate/", self.admin.clone());
         let port = tokio::spawn(self.clone().serve(listener, routes, stopped));
@@ -177,27 +180,46 @@ impl<T> fmt::Debug for GrpcService<T> {
     }
 }
 
-/// Returns the status for an error that your handler does not expect.
+/// Returns the status for an error of a client or a recipe that your handler does not expect.
 ///
 /// | status | error | a write |
 /// |---|---|---|
-/// | `RESOURCE_EXHAUSTED` | `Throttled`, `DiskFull` | was not executed |
+/// | `RESOURCE_EXHAUSTED` | `Throttled`, `DiskFull`, a recipe's `Full` | was not executed |
+/// | `ABORTED` | a recipe's `Removed` or `Busy` | was not executed |
 /// | `INVALID_ARGUMENT` | `TooLarge` | was not executed |
 /// | `FAILED_PRECONDITION` | `OtherTypes`, during a rollout | was not executed |
 /// | `DEADLINE_EXCEEDED` | `TimedOut` | may still be executed |
 /// | `UNKNOWN` | any other, such as the end of the session | may have been executed |
 ///
 /// It is never `UNAVAILABLE`, because clients retry that status, and could so execute a write twice.
+///
+/// ```
+/// use quorate::{ZnodePath, client::ClientError, recipes::RecipeError};
+/// use quorate_tonic::status;
+///
+/// assert_eq!(status(ClientError::TimedOut).code(), tonic::Code::DeadlineExceeded);
+/// assert_eq!(status(RecipeError::Full(ZnodePath::root())).code(), tonic::Code::ResourceExhausted);
+/// ```
 #[must_use]
-pub fn status(error: ClientError) -> Status {
-    let status = match (&error, error.code()) {
-        (_, Some(ErrorCode::Throttled | ErrorCode::DiskFull)) => Status::resource_exhausted,
-        (ClientError::TooLarge { .. }, _) => Status::invalid_argument,
-        (_, Some(ErrorCode::OtherTypes)) => Status::failed_precondition,
-        (ClientError::TimedOut, _) => Status::deadline_exceeded,
-        _ => Status::unknown,
+pub fn status(error: impl Into<RecipeError>) -> Status {
+    let error = error.into();
+    let code = match &error {
+        RecipeError::Client(error) => code_of(error),
+        RecipeError::Full(_) => Code::ResourceExhausted,
+        RecipeError::Removed(_) | RecipeError::Busy(_) => Code::Aborted,
+        _ => Code::Unknown,
     };
-    status(error.to_string())
+    Status::new(code, error.to_string())
+}
+
+fn code_of(error: &ClientError) -> Code {
+    match (error, error.code()) {
+        (_, Some(ErrorCode::Throttled | ErrorCode::DiskFull)) => Code::ResourceExhausted,
+        (ClientError::TooLarge { .. }, _) => Code::InvalidArgument,
+        (_, Some(ErrorCode::OtherTypes)) => Code::FailedPrecondition,
+        (ClientError::TimedOut, _) => Code::DeadlineExceeded,
+        _ => Code::Unknown,
+    }
 }
 
 fn unavailable(error: Unavailable) -> Status {

@@ -2,12 +2,13 @@
 //! GOAWAY only when it stops listening.
 
 use std::any::Any;
-use std::pin::pin;
+use std::pin::{Pin, pin};
 use std::time::Duration;
 
 use axum::serve::Listener;
 use axum::{Extension, Router};
 use futures::future::{Either, select};
+use hyper::server::conn::http1;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto::Builder;
 use hyper_util::service::TowerToHyperService;
@@ -39,6 +40,8 @@ impl<T: Send + Sync + 'static> GrpcService<T> {
     ) {
         let (mut http, connections) = (Builder::new(TokioExecutor::new()), TaskTracker::new());
         http.http1().timer(TokioTimer::new());
+        let mut only_http1 = http1::Builder::new();
+        only_http1.timer(TokioTimer::new());
         // hyper's limit of 200 streams would let that many watches block all other calls of their connection.
         http.http2().timer(TokioTimer::new()).keep_alive_interval(PING_INTERVAL).max_concurrent_streams(None);
         while let Some((stream, _)) = stopped.run_until_cancelled(listener.accept()).await {
@@ -47,16 +50,15 @@ impl<T: Send + Sync + 'static> GrpcService<T> {
                 drop(tcp.set_nodelay(true));
             }
             let service = TowerToHyperService::new(Extension(stream.connect_info()).layer(routes.clone()));
-            let connection = http.serve_connection_with_upgrades(TokioIo::new(stream), service).into_owned();
-            let move_is_due = self.clone().until_client_should_move();
-            connections.spawn(async move {
-                if let Either::Right(((), mut connection)) = select(pin!(connection), pin!(move_is_due)).await
-                {
-                    connection.as_mut().graceful_shutdown();
-                    // An error concerns only that client.
-                    drop(connection.await);
-                }
-            });
+            let (stream, move_is_due) = (TokioIo::new(stream), self.clone().until_client_should_move());
+            if self.current().is_ok() {
+                let connection = http.serve_connection_with_upgrades(stream, service).into_owned();
+                connections.spawn(serve_until(connection, move_is_due, |it| it.graceful_shutdown()));
+            } else {
+                // A gRPC client then fails its handshake, and tries its next address. The quorum and the probes use HTTP/1.1.
+                let connection = only_http1.serve_connection(stream, service).with_upgrades();
+                connections.spawn(serve_until(connection, move_is_due, |it| it.graceful_shutdown()));
+            }
         }
         drop(listener);
         connections.close();
@@ -69,5 +71,18 @@ impl<T: Send + Sync + 'static> GrpcService<T> {
             return sleep(STAY).await;
         }
         while self.draining.run_until_cancelled(sleep(STAY)).await.is_some() && self.current().is_ok() {}
+    }
+}
+
+/// Serves a connection, and lets `shut_down` end it gracefully once its client should move.
+async fn serve_until<C: Future>(
+    connection: C,
+    move_is_due: impl Future<Output = ()>,
+    shut_down: fn(Pin<&mut C>),
+) {
+    if let Either::Right(((), mut connection)) = select(pin!(connection), pin!(move_is_due)).await {
+        shut_down(connection.as_mut());
+        // An error concerns only that client.
+        drop(connection.await);
     }
 }

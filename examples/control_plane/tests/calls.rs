@@ -131,8 +131,44 @@ fn watcher_of_a_partitioned_replica_is_sent_elsewhere() {
             Code::Unavailable
         );
         sleep(seconds(2)).await;
-        assert_eq!(plane.list(Page::default()).await.unwrap_err().code(), Code::Unavailable);
+        let refused = plane.list(Page::default()).await.unwrap_err();
+        assert!(std::error::Error::source(&refused).is_some(), "the replica has answered with {refused}");
         assert_eq!(connections.load(Ordering::Relaxed), 2, "GOAWAY has ended the first connection");
+        Ok(())
+    });
+}
+
+#[test]
+fn health_service_knows_the_services_of_its_port() {
+    with_service(|_, _| async move {
+        sleep(seconds(1)).await;
+        let mut health = HealthClient::new(channel(HOSTS[0], || ()));
+        let request = |name: &str| HealthCheckRequest { service: name.to_owned() };
+        assert_eq!(health.check(request("plane.Plane")).await?.into_inner().status(), ServingStatus::Serving);
+        for other in ["plane.Other", "plane", "a b\n"] {
+            assert_eq!(health.check(request(other)).await.unwrap_err().code(), Code::NotFound);
+        }
+        Ok(())
+    });
+}
+
+#[test]
+fn failover_refuses_no_connection_and_changes_no_health() {
+    with_service(|Service { hosts: [_, others @ ..], .. }, _| async move {
+        sleep(seconds(1)).await;
+        let request = HealthCheckRequest { service: "plane.Plane".to_owned() };
+        let mut statuses =
+            HealthClient::new(channel(HOSTS[0], || ())).watch(request.clone()).await?.into_inner();
+        assert_eq!(statuses.message().await?.unwrap().status(), ServingStatus::Serving);
+        others.iter().for_each(Host::pause);
+        for step in 0..60 {
+            if step == 30 {
+                others.iter().for_each(Host::resume);
+            }
+            HealthClient::new(channel(HOSTS[0], || ())).check(request.clone()).await?;
+            sleep(seconds(1) / 10).await;
+        }
+        assert!(timeout(seconds(1), statuses.message()).await.is_err());
         Ok(())
     });
 }
