@@ -424,3 +424,27 @@ fn lasting_loss_of_the_quorum_is_a_problem() {
         scene.assert_sound(2).await;
     });
 }
+
+#[test]
+fn majority_writes_although_one_of_its_voters_gets_only_the_bulk_frames_of_the_old_leader() {
+    for seed in 0..2 {
+        let took = Scene::run(seed, &embedded(5), async |scene| {
+            let (world, leader) = (&scene.world, scene.leader.id());
+            let [first, second, third, outsider] = [0, 1, 2, 3].map(|index| scene.others[index].id());
+            for voter in [first, second, third] {
+                world.apply(Fault::Partition(outsider, voter));
+            }
+            world.apply(Fault::Link(third, leader, delayed(120)));
+            world.apply(Fault::Impair(leader, third, Impairment::LosesUrgent));
+            for _ in 0..10 {
+                scene.write().await;
+                world.sleep(ms(100)).await;
+            }
+            for voter in [first, second] {
+                world.apply(Fault::Impair(voter, leader, Impairment::LosesBulk));
+            }
+            scene.write().await
+        });
+        assert!(took < ms(8_000), "seed {seed}: {took:?}");
+    }
+}
