@@ -448,3 +448,24 @@ fn majority_writes_although_one_of_its_voters_gets_only_the_bulk_frames_of_the_o
         assert!(took < ms(8_000), "seed {seed}: {took:?}");
     }
 }
+
+#[test]
+fn holder_keeps_its_lock_through_a_change_of_the_voters_on_slow_disks() {
+    for seed in 0..2 {
+        Scene::run(seed, &WorldConfig { observers: 1, ..embedded(3) }, async |scene| {
+            let world = &scene.world;
+            let guard = quorate::recipes::Lock::new(&scene.client, "/lock").unwrap().acquire().await.unwrap();
+            for server in world.servers() {
+                world.apply(Fault::SlowDisk(server.id(), ms(1_500)));
+            }
+            let writer = scene.client.clone();
+            drop(world.spawn(async move { while writer.put("/load", "").await.is_ok() {} }));
+            world.sleep(ms(5_000)).await;
+
+            world.apply(Fault::ChangeMembers(0b1_1110 & !(1 << scene.others[1].id().number())));
+            assert!(world.timeout(ms(40_000), guard.lost()).await.is_none(), "seed {seed}");
+            let members = world.leader().await.status().unwrap().members;
+            assert!(members.member(world.server(4).id()).unwrap().voting);
+        });
+    }
+}

@@ -2,9 +2,19 @@
 //!
 //! Each heartbeat has a round. If a quorum answers a round, this server still led when that round began. Linearizable reads and
 //! the recovery of a lost disk rest on that, and on no clock.
+//!
+//! While a leader starts its next epoch, nobody holds that epoch yet, and slow disks can make that last longer than a lease. So a quorum
+//! of the last epoch confirms the leader meanwhile. That is safe, even if the voters change:
+//!
+//! 1. Only a learner counts that counted when the last epoch ended, and that is still on the same link. A learner leaves its link before
+//!    it promises anything to another leader, so it had given no such promise when it answered the round.
+//! 2. The first other leader to be established needs promises from a quorum of the last epoch's voters. It could do without them only if
+//!    it knew that the [new voters](super::voters) decide alone, and nobody records that before a leader is established with both lists.
+//! 3. The two quorums share a server. So no other leader was established when the round began.
 
 use std::collections::VecDeque;
 
+use crate::quorum::Quorum;
 use crate::types::{LeadershipId, ServerId, pop_front_if};
 
 use super::super::core::Core;
@@ -29,10 +39,10 @@ impl Rounds {
         Self { last: leadership.number() >> 32, requested: None, pending: VecDeque::new() }
     }
 
-    /// Begins the next round. Only that of an established leader can confirm anything.
-    fn begin(&mut self, is_established: bool) {
+    /// Begins the next round. Only that of a leader that serves can confirm anything.
+    fn begin(&mut self, serves: bool) {
         self.last += 1;
-        if is_established && let Some(requested) = self.requested.take() {
+        if serves && let Some(requested) = self.requested.take() {
             self.pending.push_back((self.last, requested));
         }
     }
@@ -75,13 +85,13 @@ impl Leader {
     /// Sends the voters a heartbeat at once if a leadership confirmation waits for one. If two such heartbeats are already
     /// unanswered, the next is sent when a quorum has answered the older of the two.
     pub(super) fn send_confirmation_heartbeat(&mut self, core: &mut Core) {
-        if self.rounds.requested.is_some() && self.is_established() && self.rounds.pending.len() < 2 {
+        if self.rounds.requested.is_some() && self.serves && self.rounds.pending.len() < 2 {
             self.send_round(core, Audience::Voters);
         }
     }
 
     fn send_round(&mut self, core: &mut Core, audience: Audience) {
-        self.rounds.begin(self.is_established());
+        self.rounds.begin(self.serves);
         for (server, learner) in &mut self.learners {
             if audience == Audience::All || self.voters.quorum().is_voter(*server) {
                 learner.ping(core, *server, self.rounds.last());
@@ -115,8 +125,13 @@ impl Leader {
     }
 
     fn settle_confirmations(&mut self, core: &mut Core) {
+        let (quorum, tally) = if self.is_established() {
+            (self.voters.quorum(), Tally::HoldsEpoch)
+        } else {
+            (self.voters.of_last_epoch(), Tally::HeldLastEpoch)
+        };
         if self.rounds.has_pending()
-            && let Some(answered) = self.answered_round(core, Tally::HoldsEpoch)
+            && let Some(answered) = self.answered_round(core, quorum, tally)
         {
             core.outputs.extend(self.rounds.settle(answered).map(ZabOutput::Confirmed));
         }
@@ -125,12 +140,12 @@ impl Leader {
     /// Returns the last heartbeat round that a quorum has answered while bound to this epoch. No newer epoch had a quorum
     /// before that round.
     pub(super) fn confirmed_round(&self, core: &Core) -> Option<u64> {
-        self.answered_round(core, Tally::BoundToEpoch)
+        self.answered_round(core, self.voters.quorum(), Tally::BoundToEpoch)
     }
 
     /// Returns the last round that a quorum has answered, among the servers that count in `tally`.
-    fn answered_round(&self, core: &Core, tally: Tally) -> Option<u64> {
-        self.voters.quorum().largest_reached(|server| {
+    fn answered_round(&self, core: &Core, quorum: &Quorum, tally: Tally) -> Option<u64> {
+        quorum.largest_reached(|server| {
             if server == core.config.server {
                 return Some(self.rounds.last());
             }

@@ -324,6 +324,10 @@ impl Leader {
     /// gain or lose their votes, so their clients do not notice. All other learners are dropped. Entries that were
     /// already proposed become part of the history that the epoch starts with.
     fn start_next_epoch(&mut self, core: &mut Core, change: Option<VoterList>) {
+        debug_assert!(
+            self.is_established(),
+            "the quorum of the last epoch must be that of an established one"
+        );
         self.voters.begin_bid(change);
         self.leadership = LeadershipId::new(core.rng.next_u64());
         self.stage = LeaderStage::Discovering;

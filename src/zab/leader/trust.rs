@@ -48,6 +48,8 @@ pub(super) struct Trust {
     hold: Hold,
     /// If the learner has promised the epoch to this bid, and counts: the last heartbeat round before its promise arrived.
     promise_round: Option<u64>,
+    /// Whether the learner counted when the leader's last epoch ended on this link.
+    held_last_epoch: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
@@ -93,6 +95,9 @@ pub(super) enum Tally {
     BoundToEpoch,
     /// It has stored the epoch, or has served in the last one on this link. Without a quorum, the leader steps down.
     Follows,
+    /// It counted when the last epoch ended on this link. A quorum of that epoch [confirms](super::heartbeats) the leader until the
+    /// next one is established.
+    HeldLastEpoch,
 }
 
 impl Trust {
@@ -105,7 +110,7 @@ impl Trust {
         } else {
             (Standing::Counts, Hold::Nothing)
         };
-        Self { standing, is_disk_known, hold, promise_round: None }
+        Self { standing, is_disk_known, hold, promise_round: None, held_last_epoch: false }
     }
 
     /// Records that a learner that counts lacks the entry `lost`, which it has acknowledged. `round` is the last heartbeat round.
@@ -147,6 +152,7 @@ impl Trust {
     /// Takes a learner that is up to date into the leader's next epoch. It must answer that epoch too, so a promise that is
     /// still newer would show again.
     pub(super) const fn start_next_epoch(&mut self, may_vote: bool) {
+        self.held_last_epoch = matches!(self.standing, Standing::Counts);
         if may_vote || !self.is_observer() {
             self.standing = if self.is_disk_known { Standing::Counts } else { Standing::Recovering };
         }
@@ -165,6 +171,7 @@ impl Trust {
             Tally::HoldsEpoch => sync.has_acked_new_leader(),
             Tally::BoundToEpoch => has_promised || sync.has_acked_new_leader(),
             Tally::Follows => sync.has_acked_new_leader() || sync.serves(),
+            Tally::HeldLastEpoch => self.held_last_epoch,
         };
         self.standing == Standing::Counts && has_done_its_part
     }
@@ -208,7 +215,13 @@ mod tests {
     /// Returns what `event` makes of each standing.
     fn after(is_disk_known: bool, event: impl Fn(&mut Trust)) -> [Standing; 4] {
         [Observer, Counts, Recovering, PromisedNewer].map(|standing| {
-            let mut trust = Trust { standing, is_disk_known, hold: Hold::Nothing, promise_round: None };
+            let mut trust = Trust {
+                standing,
+                is_disk_known,
+                hold: Hold::Nothing,
+                promise_round: None,
+                held_last_epoch: false,
+            };
             event(&mut trust);
             assert!(trust.promise_round.is_none() || trust.standing == Counts, "{trust:?}");
             trust.standing
