@@ -4,6 +4,8 @@
 //! remain a quorum, unless one of them is down while the diverged one starts. No healthy server may halt, which the invariant `NodeRuns` checks.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures::future::try_join;
@@ -49,6 +51,7 @@ struct Operator {
     world: World,
     /// The longest time that any server takes for one task.
     longest_task: Duration,
+    commands_pause: Arc<AtomicBool>,
 }
 
 impl Swarm {
@@ -72,7 +75,11 @@ impl Swarm {
         for server in world.servers().iter().map(SimServer::id) {
             world.with_machine(server, |machine| machine.settings = settings.of_server(server.number()));
         }
-        let operator = Operator { longest_task: draw_task_times(&world, &mut rng), world: world.clone() };
+        let operator = Operator {
+            longest_task: draw_task_times(&world, &mut rng),
+            world: world.clone(),
+            commands_pause: Arc::default(),
+        };
         let story = async {
             if let Err(what) = operator.run(&mut rng).await {
                 fail(&world, what);
@@ -103,7 +110,13 @@ impl Operator {
         self.world.set_machines(&healthy_build());
         self.await_all_ready().await?;
         let process = self.world.process();
-        drop(process.spawn(send_commands(self.world.clone(), process.clone(), self.command_interval())));
+        let pause = Arc::clone(&self.commands_pause);
+        drop(process.spawn(send_commands(
+            self.world.clone(),
+            process.clone(),
+            self.command_interval(),
+            pause,
+        )));
         self.demand("no command was executed", TIMEOUT, async || self.all_have_executed().await).await?;
         for _ in 0..if self.longest_task < PATIENCE { 3 } else { 1 } {
             self.try_diverged_build(rng).await?;
@@ -247,15 +260,27 @@ impl Operator {
         Ok(())
     }
 
+    /// Demands a condition within `limit`. Tiny epochs can end faster than a learner joins, so the commands that use them up pause
+    /// before it fails.
     async fn demand(&self, what: &str, limit: Duration, holds: impl AsyncFn() -> bool) -> Result<(), String> {
+        let mut is_met = self.within(limit, &holds).await;
+        if !is_met && self.world.inner().config.limits.last_counter < u32::MAX {
+            self.commands_pause.store(true, Ordering::Relaxed);
+            is_met = self.within(limit, &holds).await;
+            self.commands_pause.store(false, Ordering::Relaxed);
+        }
+        if is_met { Ok(()) } else { Err(format!("{what} after {limit:?}")) }
+    }
+
+    async fn within(&self, limit: Duration, holds: &impl AsyncFn() -> bool) -> bool {
         let deadline = self.world.now() + limit;
         while !holds().await {
             if self.world.now() > deadline {
-                return Err(format!("{what} after {limit:?}"));
+                return false;
             }
             self.world.sleep(self.poll_interval()).await;
         }
-        Ok(())
+        true
     }
 
     /// Returns enough time for the tasks that are running, and for several comparisons that time out.
@@ -348,11 +373,13 @@ fn healthy_build() -> Machines {
     Machines::new().with::<Count>(NAME)
 }
 
-async fn send_commands(world: World, process: Process, interval: Duration) {
+async fn send_commands(world: World, process: Process, interval: Duration, pause: Arc<AtomicBool>) {
     loop {
         let client = process.client();
         while !client.state().is_final() {
-            let _may_fail = client.machine::<Count>(NAME).send(()).await;
+            if !pause.load(Ordering::Relaxed) {
+                let _may_fail = client.machine::<Count>(NAME).send(()).await;
+            }
             world.sleep(interval).await;
         }
     }

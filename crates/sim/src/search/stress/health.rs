@@ -73,8 +73,9 @@ impl Trial<'_> {
         let followers = self.followers();
         let [healthy, _, .., successor] = &followers[..] else { return Ok(()) };
         let client = self.session_at(healthy, 10 * SECOND).await?;
-        // Once the random clients have ended, the follower with the largest id is the successor.
-        self.world.sleep(Duration::from_millis(self.rng.below(10_000))).await;
+        // The servers get two seconds to settle after the bootstrap. Once the random clients have ended, the follower with the largest id
+        // is the successor.
+        self.world.sleep(Duration::from_millis(2_000 + self.rng.below(8_000))).await;
         if self.rng.chance(1, 2) {
             successor.crash()
         } else {

@@ -153,7 +153,8 @@ impl<'a> Disks<'a> {
             };
             let stored = (data != Data::Empty).then(|| Quorum::of(&newest.durable.membership));
             let quorum = stored.as_ref().unwrap_or(configured);
-            let has_quorum = quorum.is_reached(|server| self.counts_for(server, data));
+            let has_quorum = quorum.is_reached(|server| self.counts_for(server, data))
+                && !self.has_halved_bootstrap(quorum, data);
             if has_quorum && self.may_have_forked(data) && !self.has_quorum_for_one_history(quorum, data) {
                 reason = CoveragePoint::QuorumSplitByHistories;
             } else if has_quorum {
@@ -171,6 +172,14 @@ impl<'a> Disks<'a> {
             }
         }
         if cores.is_empty() { Err(reason) } else { Ok(cores) }
+    }
+
+    /// Returns whether half of the voters were emptied during a bootstrap that had counted them. Neither half is a quorum then.
+    fn has_halved_bootstrap(&self, quorum: &Quorum, data: Data) -> bool {
+        let is_emptied = |server| self.has_lost_promise(server, data);
+        data == Data::Empty
+            && !quorum.is_reached(is_emptied)
+            && !quorum.is_reached(|server| !is_emptied(server))
     }
 
     /// Returns whether a disk of this ensemble was ever damaged or replaced. Otherwise a second history is a bug of the servers.

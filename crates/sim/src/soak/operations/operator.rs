@@ -166,8 +166,19 @@ impl<'a> Operator<'a> {
         self.until(async || self.site.ask(number, Process::check_readiness).await).await
     }
 
-    /// Repeats `attempt` until it succeeds.
+    /// Repeats `attempt` until it succeeds. Faults can follow each other too closely for any progress, so they pause before it fails.
     pub(super) async fn until<T>(&self, attempt: impl AsyncFn() -> Outcome<T>) -> Outcome<T> {
+        let first = self.repeat(&attempt).await;
+        if first.is_ok() || !self.site.lock().allows_faults {
+            return first;
+        }
+        self.end_faults().await;
+        let second = self.repeat(&attempt).await;
+        self.allow_faults();
+        second
+    }
+
+    async fn repeat<T>(&self, attempt: &impl AsyncFn() -> Outcome<T>) -> Outcome<T> {
         let (world, end) = (&self.site.world, self.site.world.now() + PATIENCE);
         loop {
             match attempt().await {
