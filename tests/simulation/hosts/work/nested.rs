@@ -176,3 +176,34 @@ fn task_of_a_job_runs_once_after_an_outage_has_ended_the_term() {
         assert_eq!(Arc::strong_count(&running) - 1, 1);
     });
 }
+
+#[test]
+fn task_of_a_job_takes_no_step_after_a_pause_that_has_ended_the_term() {
+    check(0..4, async |world: World| {
+        let steps = Arc::<Mutex<Vec<_>>>::default();
+        let shared = Arc::clone(&steps);
+        let set_up = move |session: SessionScope| {
+            let (inside, steps) = (session.clone(), Arc::clone(&shared));
+            session.lead(Leadership::new(session.client(), "/job").unwrap(), move |term| {
+                let steps = Arc::clone(&steps);
+                inside.spawn(async move {
+                    loop {
+                        steps.lock().push(term.token());
+                        sleep(Duration::from_millis(100)).await;
+                    }
+                });
+                ready(Ok(()))
+            });
+            ready(Ok(()))
+        };
+        let apps: [App; 3] = start(&world, set_up).await;
+        for app in &apps {
+            app.host.pause();
+            world.sleep(seconds(20)).await;
+            app.host.resume();
+            world.sleep(seconds(5)).await;
+        }
+        let steps = steps.lock();
+        assert!(steps.is_sorted() && steps.first() < steps.last());
+    });
+}
