@@ -46,6 +46,12 @@ fn last_good_configuration_stays_while_the_new_one_cannot_be_decoded() {
 fn follow_waits_until_undecodable_data_is_corrected_or_deleted() {
     check(SEEDS, async |world: World| {
         let (client, operator) = (world.client(), world.client());
+        client.create("/limit", "").await.unwrap();
+        assert_eq!(
+            *Config::follow(&client, "/limit", 5).await.unwrap().get(),
+            5,
+            "no setting was ever stored"
+        );
         for (correction, expected) in [(Some("10"), 10), (None, 5)] {
             operator.put("/limit", "1O").await.unwrap();
             client.sync().await.unwrap();
