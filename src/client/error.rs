@@ -33,7 +33,7 @@ pub enum ClientError {
     /// Until the quorum does, the ephemeral nodes remain and the write may still be executed.
     #[error("the session has ended, and its ephemeral nodes and watches are gone; open a new client")]
     SessionExpired,
-    /// Each of the client's servers either lacks transactions that the client has seen, or belongs to another ensemble.
+    /// For a whole session timeout, the client has reached only servers that lack transactions that it has seen, or belong to another ensemble.
     /// Acknowledged writes may be lost. Open another client, which starts from the servers' current state.
     #[error(
         "the servers were restored to an older state, or belong to a different ensemble; check the server addresses, and open a new client"

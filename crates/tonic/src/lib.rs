@@ -125,7 +125,8 @@ impl<T: Send + Sync + 'static> GrpcService<T> {
     /// quorum.
     ///
     /// While `current` fails, connections get GOAWAY too, and new ones get only HTTP/1.1. gRPC's default policy would otherwise stay at the
-    /// first address that completes a handshake. So use the HTTP checks for a liveness or startup probe.
+    /// first address that completes a handshake. So use the HTTP checks for a liveness or startup probe. Over TLS, a probe may choose HTTP/2
+    /// too, so then serve [`admin`](Self::admin) on a second, plain port.
     ///
     /// A call ends when its client cancels it, as clients do at their deadline. The server does not read `grpc-timeout`.
     ///

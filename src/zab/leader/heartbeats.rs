@@ -9,7 +9,8 @@
 //! 1. Only a learner counts that counted when the last epoch ended, and that is still on the same link. A learner leaves its link before
 //!    it promises anything to another leader, so it had given no such promise when it answered the round.
 //! 2. The first other leader to be established needs promises from a quorum of the last epoch's voters. It could do without them only if
-//!    it knew that the [new voters](super::voters) decide alone, and nobody records that before a leader is established with both lists.
+//!    it knew that the [new voters](super::voters) decide alone, and nobody records that before a leader is established with both lists. A bidder
+//!    that knows only earlier voters finds a more recent history than its own, as after any change.
 //! 3. The two quorums share a server. So no other leader was established when the round began.
 
 use std::collections::VecDeque;
