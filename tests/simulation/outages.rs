@@ -462,8 +462,11 @@ fn holder_keeps_its_lock_through_a_change_of_the_voters_on_slow_disks() {
             drop(world.spawn(async move { while writer.put("/load", "").await.is_ok() {} }));
             world.sleep(ms(5_000)).await;
 
-            world.apply(Fault::ChangeMembers(0b1_1110 & !(1 << scene.others[1].id().number())));
-            assert!(world.timeout(ms(40_000), guard.lost()).await.is_none(), "seed {seed}");
+            // The first attempt can be undone, because the leader does not know yet how slow the observer has become.
+            for _ in 0..2 {
+                world.apply(Fault::ChangeMembers(0b1_1110 & !(1 << scene.others[1].id().number())));
+                assert!(world.timeout(ms(30_000), guard.lost()).await.is_none(), "seed {seed}");
+            }
             let members = world.leader().await.status().unwrap().members;
             assert!(members.member(world.server(4).id()).unwrap().voting);
         });

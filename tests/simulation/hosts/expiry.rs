@@ -153,6 +153,6 @@ fn last_good_configuration_outlasts_an_expiry_and_a_deletion_is_a_problem() {
 
         drop(typo);
         world.sleep(seconds(1)).await;
-        assert_eq!(*follow(&new, "/typo").await.get(), 1);
+        assert_eq!(*Config::open_or_initial(&new, "/typo", 1).await.unwrap().0.get(), 1);
     });
 }

@@ -17,7 +17,7 @@ use tokio::time::sleep;
 
 use super::support::{check, seconds};
 
-/// The second in which the first replica gets its signal. It looks for open requests two seconds later, and waits up to eight.
+/// The second in which the first replica gets its signal. It looks for open requests a second later, and waits up to eight.
 const SIGNAL: u64 = 6;
 
 async fn store(State(service): State<ServiceHandle<()>>, text: String) -> Result<&'static str, StatusCode> {
@@ -113,6 +113,6 @@ fn upload_that_never_ends_delays_the_shutdown_only_until_the_limit() {
         start(&world);
         let began = world.now();
         assert_eq!(talk(&world, vec![(seconds(0), HEAD)]).await, "");
-        assert!((seconds(SIGNAL + 10)..seconds(SIGNAL + 12)).contains(&world.now().since(began)));
+        assert!((seconds(SIGNAL + 9)..seconds(SIGNAL + 11)).contains(&world.now().since(began)));
     });
 }

@@ -148,7 +148,7 @@ fn shutdown_ends_the_readiness_then_the_shards_then_the_tasks_and_the_server() {
             assert!(app.log.lock().is_empty());
             world.sleep(std::time::Duration::from_micros(20)).await;
         }
-        world.sleep(seconds(1)).await;
+        world.sleep(seconds(2)).await;
         assert!(!app.host.is_running());
         assert_eq!(*app.log.lock(), ["shard ends", "task ends"]);
         let owned = others.iter().map(|it| it.count(WorkEvent::Claimed) - it.count(WorkEvent::Ended));

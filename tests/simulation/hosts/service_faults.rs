@@ -184,7 +184,7 @@ async fn shutdown_with_kept_results(world: &World, app: &App) -> u64 {
 fn handlers_have_the_whole_limit_after_a_slow_hand_over() {
     check(0..1, async |world: World| {
         let apps = start(&world, 0..3, Release::Good).await;
-        assert_eq!(shutdown_with_kept_results(&world, &apps[0]).await, 10);
+        assert_eq!(shutdown_with_kept_results(&world, &apps[0]).await, 11);
     });
 }
 

@@ -110,7 +110,8 @@ fn replica_that_drains_for_long_or_is_cut_off_holds_the_others_for_at_most_five_
             if is_cut_off {
                 apps[0].host.isolate();
             }
-            world.sleep(seconds(4)).await;
+            // The drains of the others have taken that first second.
+            world.sleep(seconds(5)).await;
             assert_eq!(running(&apps), [true, false, false]);
         });
     }

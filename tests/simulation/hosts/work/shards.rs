@@ -52,9 +52,10 @@ fn work_that_awaits_its_move_gets_five_seconds_unless_a_grace_is_set() {
             world.sleep(seconds(1)).await;
             let began = world.now();
             app.shut_down().await;
+            // The drain then waits a second for the routers.
             assert_eq!(
                 (*saved.lock(), world.now().since(began).as_secs()),
-                (if saves { 4 } else { 0 }, takes)
+                (if saves { 4 } else { 0 }, takes + 1)
             );
         });
     }

@@ -368,6 +368,8 @@ impl Replica {
         let caller = client.caller.clone();
         let (request, conditions) = request.split_conditions();
         match &request {
+            // A write with a condition that belongs to no operation is refused without a transaction.
+            Request::Write { .. } if reply.result.is_err() && conditions.of(u32::MAX as usize).is_some() => {}
             Request::Write { write, .. } if is_command(write, &conditions) => {
                 counters.writes += 1;
                 let is_executed = reference.at(reply.zxid).is_some_and(|entry| {

@@ -88,6 +88,8 @@ fn two_histories(voters: u64) -> Vec<(u64, Fault)> {
         .chain([(2_000, Fault::Unmount(last))])
         .chain(all(2_000, Fault::RestoreDirectory))
         .chain(all(2_000, Fault::Restart))
+        // The old clients keep trying for their session timeout, so a new one writes the second history.
+        .chain([(2_100, Fault::Roam(std::time::Duration::from_millis(800)))])
         .chain([(3_000, Fault::Mount(last)), (3_000, Fault::Restart(last))])
         .collect()
 }
