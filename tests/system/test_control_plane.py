@@ -73,21 +73,24 @@ def test_watcher_misses_no_change_through_rollouts_kills_and_a_partition(sandbox
 def test_client_with_default_settings_leaves_a_replica_that_has_lost_its_session(sandbox):
     service = Service(sandbox)
 
-    def is_answered(channel):
+    def call(channel):
         try:
-            channel.unary_unary("/plane.Plane/List")(b"", timeout=1)
-        except grpc.RpcError:
-            return False
-        return True
+            channel.unary_unary("/plane.Plane/List")(b"", timeout=0.5)
+        except grpc.RpcError as error:
+            return error.code()
+        return grpc.StatusCode.OK
 
-    with grpc.insecure_channel("ipv4:" + ",".join(service.addresses)) as channel:
-        until("the first replica answers", lambda: is_answered(channel))
+    # grpcio would send the whole list of addresses as the authority, which is not valid in HTTP/2.
+    with grpc.insecure_channel("ipv4:" + ",".join(service.addresses), [("grpc.default_authority", "plane")]) as channel:
+        until("the first replica answers", lambda: call(channel) == grpc.StatusCode.OK)
         run_on(service.hosts[0], " && ".join(f"ip route add blackhole {ip}" for ip in service.ips[1:]))
-        until("the client's replica is cut off", lambda: not is_answered(channel))
-        cut_off = time.monotonic()
-        until("another replica answers", lambda: is_answered(channel))
-        print(f"answers resume {time.monotonic() - cut_off:.1f} s after the first failed call")
-        assert all(is_answered(channel) for _ in range(25))
+        waits = grpc.StatusCode.DEADLINE_EXCEEDED
+        until("its calls wait for the quorum", lambda: call(channel) == waits)
+        until("its session is lost", lambda: call(channel) != waits)
+        lost = time.monotonic()
+        until("another replica answers", lambda: call(channel) == grpc.StatusCode.OK)
+        print(f"answers resume {time.monotonic() - lost:.1f} s after the loss of the session")
+        assert {call(channel) for _ in range(25)} == {grpc.StatusCode.OK}
 
 
 def test_tools_work_at_the_port_of_the_api(sandbox):

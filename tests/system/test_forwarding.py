@@ -30,16 +30,16 @@ class Request:
 
 
 class Service:
-    def __init__(self, sandbox):
+    def __init__(self, sandbox, environment=ENVIRONMENT):
         Path("secret").write_text(secrets.token_hex(32))
-        self.sandbox, self.addresses = sandbox, free_addresses(3)
+        self.sandbox, self.addresses, self.environment = sandbox, free_addresses(3), environment
         # The callers wait longer than the forwarder does.
         self.pools = {address: ConnectionPool(partial(str, address), timeout=30) for address in self.addresses}
         self.running, self.endpoints, self.requests = {}, [], {}
         self.start(*self.addresses, may_found="true")
 
     def start(self, *addresses, may_found="false"):
-        program, env = self.sandbox.program("examples/scheduler"), ENVIRONMENT | {"MAY_FOUND": may_found}
+        program, env = self.sandbox.program("examples/scheduler"), self.environment | {"MAY_FOUND": may_found}
         for address in addresses:
             self.running[address] = self.sandbox.start(address, program, address, *self.addresses, env=env, own_cpu_share=True)
         until("all are ready", lambda: are_ready(*self.addresses))
@@ -92,6 +92,19 @@ def test_rollout_fails_no_request(sandbox):
         for address in service.addresses:
             service.running[address].terminate()
             service.remove_endpoint(address)
+            await_success(service.running[address])
+            service.start(address)
+    assert service.failures() == []
+
+
+def test_rollout_without_a_pause_fails_no_forwarded_request(sandbox):
+    """The callers leave each replica before its signal, so it gets only the requests that the others route to it."""
+    service = Service(sandbox, ENVIRONMENT | {"DRAIN_SECONDS": "0"})
+    with service.under_load():
+        for address in service.addresses:
+            service.remove_endpoint(address)
+            service.await_requests(REQUESTS_PER_SECOND)
+            service.running[address].terminate()
             await_success(service.running[address])
             service.start(address)
     assert service.failures() == []
