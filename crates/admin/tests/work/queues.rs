@@ -91,7 +91,8 @@ async fn age_grows_for_hung_and_forgotten_items_but_not_for_scheduled_ones() {
     item.done().await.unwrap();
     observed.advance(3_310);
     assert_eq!(observed.age("/hung").await, 0);
-    assert_eq!(observed.age("/scheduled").await, 10);
+    // The due time includes the real milliseconds that had passed since the client's last write.
+    assert!((9..=10).contains(&observed.age("/scheduled").await));
     let idle = observed.first_queue_on_page().await;
     assert!(idle["oldest_due"].is_null() && idle["oldest_claim"].is_null(), "{idle}");
 }
