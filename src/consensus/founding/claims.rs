@@ -295,9 +295,10 @@ impl Founding {
     /// It then leads the founding, for which it needs a quorum of the voters like any founder. Afterwards it hands over.
     fn stands_without_vote(&self, view: &View<'_>) -> bool {
         let quorum = view.quorum;
-        // After an interrupted founding, a voter may have a part of the copy.
+        // After an interrupted founding, a voter may have a part of the copy. An empty voter lacks even a copy without transactions.
         let lacks_copy = |claim: &Claim| {
-            !self.is_foreign(view, claim.ensemble) && claim.candidate.is_none_or(|vote| vote.zxid < view.tip)
+            let is_behind = claim.candidate.is_none_or(|vote| vote.zxid < view.tip);
+            claim.ensemble.is_none() || is_behind && !self.is_foreign(view, claim.ensemble)
         };
         let mut voters = self.listed_claims().filter(|(server, _)| quorum.weight(*server) > 0).peekable();
         quorum.weight(view.server) == 0
