@@ -98,6 +98,11 @@ impl Deadlines {
         self.answer_time = self.answer_time.max(core.config.sync_timeout);
     }
 
+    /// Schedules the next Join soon, because the last one has its answer. The successor waits only a few round trips for it.
+    pub(super) fn record_early_join(&mut self, core: &Core) {
+        self.retry_at = self.retry_at.min(core.now + first_retry(core));
+    }
+
     pub(super) const fn record_synced(&mut self) {
         self.attempts = 0;
     }

@@ -375,6 +375,22 @@ fn learner_waits_for_a_successor_that_starts_later() {
 }
 
 #[test]
+fn learner_that_joined_its_successor_too_early_does_not_wait_for_further_round_trips() {
+    let mut net = Net::new(3, 0, 13);
+    net.form(3, &[1, 2]);
+    let now = net.now;
+    assert_eq!(net.zab(3).hand_over(now), Some(sid(2)));
+    net.drain(3);
+    net.until("S1 is notified", |net| net.server(1).ended == [StepDownReason::HandedOver(sid(2))]);
+    net.zab(1).set_patience(Patience { round_trip: Duration::from_millis(500), failures: Some(0) });
+    net.follow(1, 2);
+    net.run(Duration::from_millis(100));
+    net.lead(2);
+    net.run(Duration::from_millis(300));
+    assert!(net.zab(1).is_synced());
+}
+
+#[test]
 fn learner_waits_for_a_successor_whose_answer_to_an_earlier_join_arrives() {
     let mut net = Net::new(3, 0, 13);
     net.form(3, &[1, 2]);
