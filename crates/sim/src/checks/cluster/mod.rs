@@ -233,7 +233,11 @@ impl Cluster {
                 view.requested.apply(batch);
                 view.compared = view.compared.min(view.requested.tip());
                 view.pending = Some((*batch).clone());
-                if self.leader.is_some_and(|(_, leader)| leader == server) {
+                // An older image in the leader's place does not undo the changes that it has completed.
+                if self
+                    .leader
+                    .is_some_and(|(epoch, leader)| leader == server && view.requested.current >= epoch)
+                {
                     self.quorum = deciding_quorum(&view.requested.membership);
                     self.is_joint = view.requested.membership.previous.is_some();
                 }
