@@ -143,7 +143,11 @@ impl Operator {
         absent.iter().for_each(SimServer::crash);
         self.install(&diverged, &build, true);
         if let Some(absent) = absent {
-            world.sleep(TIMEOUT + PATIENCE).await;
+            world.sleep(PATIENCE).await;
+            // A server that misses over 1,024 epochs needs a snapshot, which the others cannot verify without it.
+            self.commands_pause.store(self.has_tiny_epochs(), Ordering::Relaxed);
+            world.sleep(TIMEOUT).await;
+            self.commands_pause.store(false, Ordering::Relaxed);
             for server in &diverged {
                 if self.is_ready(*server).await {
                     return Err(format!(
@@ -264,12 +268,16 @@ impl Operator {
     /// before it fails.
     async fn demand(&self, what: &str, limit: Duration, holds: impl AsyncFn() -> bool) -> Result<(), String> {
         let mut is_met = self.within(limit, &holds).await;
-        if !is_met && self.world.inner().config.limits.last_counter < u32::MAX {
+        if !is_met && self.has_tiny_epochs() {
             self.commands_pause.store(true, Ordering::Relaxed);
             is_met = self.within(limit, &holds).await;
             self.commands_pause.store(false, Ordering::Relaxed);
         }
         if is_met { Ok(()) } else { Err(format!("{what} after {limit:?}")) }
+    }
+
+    fn has_tiny_epochs(&self) -> bool {
+        self.world.inner().config.limits.last_counter < u32::MAX
     }
 
     async fn within(&self, limit: Duration, holds: &impl AsyncFn() -> bool) -> bool {
