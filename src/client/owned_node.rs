@@ -1,7 +1,7 @@
 use futures::channel::oneshot;
 
+use super::callers::Callers;
 use super::queued_call::OutcomeSender;
-use super::releases::Releases;
 use super::unawaited::ToDriver;
 use super::watch::Dropped;
 use super::{ClientError, Created};
@@ -21,12 +21,12 @@ pub struct OwnedNode {
     created: Created,
     /// `None` once the deletion was requested.
     dropped: Option<ToDriver<Dropped>>,
-    releases: Releases,
+    callers: Callers,
 }
 
 impl OwnedNode {
-    pub(super) fn new(created: Created, dropped: ToDriver<Dropped>, releases: Releases) -> Self {
-        Self { created, dropped: Some(dropped), releases }
+    pub(super) fn new(created: Created, dropped: ToDriver<Dropped>, callers: Callers) -> Self {
+        Self { created, dropped: Some(dropped), callers }
     }
 
     /// Returns the path and the stat of the node, as it was created.
@@ -64,7 +64,7 @@ impl OwnedNode {
         if let Some(dropped) = self.dropped.take() {
             let (delete, conditions) = self.deletion();
             let delete = Request::write_if(delete, conditions, None);
-            dropped.send(Dropped::Node { delete, done, pending: self.releases.begin() });
+            dropped.send(Dropped::Node { delete, done, pending: self.callers.begin_release() });
         }
     }
 }

@@ -69,13 +69,13 @@ pub struct Watched<T> {
     pub watch: OneShotWatch,
 }
 
-/// A read. Sent when awaited. By default it is answered by the client's current server, in session order: after the
-/// session's own earlier writes, and never from an older state than the session has seen.
+/// A read. Sent when awaited. By default it is answered by the client's current server, in the order of its task: after that
+/// task's earlier writes and the session's answered ones, and never from an older state than the session has seen.
 ///
-/// It never sees a later write of its client, even if it is retried after a reconnect. A write that could change its answer is sent
-/// only once that has arrived, and later calls wait behind that write, except for `local` reads.
+/// It never sees a later write of its task, even if it is retried after a reconnect. If such a write could change its answer, it is sent
+/// only once that has arrived. The client's later writes wait behind it.
 ///
-/// If the server is in this process and nothing is in flight, the read is answered on the caller's thread, in the first poll.
+/// If the server is in this process and the task has no unanswered call, the read is answered on the caller's thread, in the first poll.
 #[must_use = "a read does nothing unless it is awaited"]
 pub struct ReadCall<T> {
     client: Client,

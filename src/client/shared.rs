@@ -7,10 +7,10 @@ use std::task::{Context, Poll, Waker};
 use parking_lot::{Mutex, MutexGuard};
 
 use super::ClientError;
+use super::callers::{CallId, Caller, Callers};
 use super::ensemble_time::Sample;
 use super::mailbox::Mailbox;
 use super::queued_call::{CallOutcome, QueuedCall};
-use super::releases::Releases;
 use super::state::{STATES_CAPACITY, SessionState, SessionStates};
 use super::unawaited::free_driver;
 use super::window::CallWindow;
@@ -26,6 +26,7 @@ use crate::types::{ErrorCode, Password, SessionId, Time, Zxid};
 #[derive(Debug)]
 pub(super) struct Shared {
     inner: Mutex<SharedState>,
+    callers: Callers,
     /// The error of all calls, once the session has ended. It is set under the lock, but each read of a cached value checks it without.
     ended: OnceLock<ClientError>,
     time_sample: Mutex<Option<Sample>>,
@@ -34,7 +35,6 @@ pub(super) struct Shared {
 #[derive(Debug)]
 struct SharedState {
     window: CallWindow,
-    releases: Releases,
     next_number: u64,
     abandoned: bool,
     driver: Option<Waker>,
@@ -92,10 +92,9 @@ impl OwnClient for Shared {
 }
 
 impl Shared {
-    pub(super) fn new(window: Load, releases: Releases) -> Self {
+    pub(super) fn new(window: Load, callers: Callers) -> Self {
         let inner = Mutex::new(SharedState {
             window: CallWindow::new(window),
-            releases,
             next_number: 0,
             abandoned: false,
             driver: None,
@@ -110,28 +109,38 @@ impl Shared {
             direct_budget: Budget::new(0),
             direct_since: None,
         });
-        Self { inner, ended: OnceLock::new(), time_sample: Mutex::default() }
+        Self { inner, callers, ended: OnceLock::new(), time_sample: Mutex::default() }
     }
 
-    /// Issues a call; calls are executed in the order of issue. Returns the call's id, for [`withdraw`](Self::withdraw).
-    pub(super) fn issue(&self, call: QueuedCall) -> Result<u64, ClientError> {
+    pub(super) const fn callers(&self) -> &Callers {
+        &self.callers
+    }
+
+    /// Issues a call; calls are sent in the order of issue. Returns the call's id, for [`withdraw`](Self::withdraw).
+    pub(super) fn issue(&self, caller: Caller, mut call: QueuedCall) -> Result<CallId, ClientError> {
         let mut inner = self.inner.lock();
         if let Some(error) = self.ended.get() {
             return Err(error.clone());
         }
-        let number = inner.window.issue(call);
+        let ticket = self.callers.begin(caller, call.kind());
+        let id = ticket.id;
+        call.ticket = Some(ticket);
+        inner.window.issue(id.1, call);
         let driver = if inner.window.has_entered() { inner.driver.take() } else { None };
         drop(inner);
         driver.into_iter().for_each(Waker::wake);
-        Ok(number)
+        Ok(id)
     }
 
     /// Answers a read on this thread, if the answer is one that the server could have sent now. That is not the case while a watch
     /// event is under way, or after the lease has ended. Only a local read may overtake an earlier call, or the deletion of a dropped node.
     pub(super) fn read_directly(&self, clock: &dyn Clock, request: &Request) -> Option<DirectRead> {
-        let is_local = matches!(request, Request::Read { level: ReadLevel::Local, .. });
+        let is_local = matches!(
+            request,
+            Request::Read { level: ReadLevel::Local, .. } | Request::Query(_, ReadLevel::Local)
+        );
         let inner = self.inner.lock();
-        let is_first = inner.window.is_empty() && inner.releases.is_empty();
+        let is_first = inner.window.is_empty() && !self.callers.has_releases();
         let is_allowed = (is_first || is_local) && !inner.direct_budget.is_spent();
         let (access, valid_until) =
             (inner.direct.as_ref().filter(|_| is_allowed)?.clone(), inner.valid_until?);
@@ -165,9 +174,10 @@ impl Shared {
     }
 
     /// Withdraws a call whose caller has stopped waiting. It is never sent if it has not entered the window yet.
-    pub(super) fn withdraw(&self, number: u64) {
+    pub(super) fn withdraw(&self, id: CallId) {
+        self.callers.abandon(id);
         let mut inner = self.inner.lock();
-        let call = inner.window.withdraw(number);
+        let call = inner.window.withdraw(id.1);
         // Wake the driver: if all handles were dropped, this call may have been the last reason to keep the session
         // open.
         let driver = if call.is_some() { inner.driver.take() } else { None };

@@ -6,9 +6,9 @@ use std::task::{Context, Poll};
 use futures::channel::oneshot;
 use futures::{FutureExt as _, Stream};
 
+use super::callers::PendingRelease;
 use super::mailbox::Mailbox;
 use super::queued_call::OutcomeSender;
-use super::releases::PendingRelease;
 use super::unawaited::ToDriver;
 use super::{ClientError, WatchItem};
 

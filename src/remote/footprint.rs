@@ -1,8 +1,8 @@
 //! Decides which replies of a backlog a server may discard when it stops serving.
 //!
 //! The backlog can take longer to send than the client's lease lasts, and the client retries its unanswered requests anyway. A
-//! retried read is executed again, and would see the writes that the client sent after it. A client holds most such writes back, but
-//! not the commands of machines. So the reply to such a read must be sent, and so must the replies before
+//! retried read is executed again, and would see the writes that the client sent after it. A client holds such writes back, but
+//! one of 0.2.0 does not hold back the commands of machines. So the reply to such a read must be sent, and so must the replies before
 //! it, because responses arrive in order.
 
 use std::collections::BTreeSet;

@@ -1,17 +1,49 @@
 //! The reads that a connection has sent, and that have no answer yet.
 //!
 //! After a reconnect, a retried write returns its stored response, but a retried read is executed again. It would then see the writes
-//! that were sent behind it: a `get` with a `delete` behind it would find no node. So such a write waits for the read's answer.
-//!
-//! Queries of machines are left out. A machine is one node, so its commands and queries could no longer be pipelined at all.
+//! that were sent behind it: a `get` with a `delete` behind it would find no node. So such a write waits for the read's answer,
+//! and a command of a machine for the answer to a query.
 
+use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::super::callers::Caller;
 use super::super::parts::Part;
 use crate::peer::Request;
-use crate::types::{Query, RequestPath};
+use crate::types::RequestPath;
 
-/// Tags grow in the order in which the calls were issued.
+#[derive(Debug, Default)]
+pub(super) struct ReadsByCaller(BTreeMap<Caller, OpenReads>);
+
+impl ReadsByCaller {
+    pub(super) fn sent(&mut self, caller: Caller, tag: u64, request: &Request) {
+        if request.as_write().is_none() {
+            self.0.entry(caller).or_default().sent(tag, request);
+        }
+    }
+
+    pub(super) fn answered(&mut self, caller: Option<Caller>, tag: u64, request: Option<&Request>) {
+        let Some(Entry::Occupied(mut reads)) = caller.map(|caller| self.0.entry(caller)) else { return };
+        reads.get_mut().answered(tag, request);
+        if reads.get().is_empty() {
+            reads.remove();
+        }
+    }
+
+    pub(super) fn of(&self, caller: Option<Caller>) -> Option<&OpenReads> {
+        self.0.get(&caller?)
+    }
+
+    pub(super) fn of_task(&self, caller: Caller) -> impl Iterator<Item = &OpenReads> {
+        self.0.range(caller.whole_task()).map(|(_, reads)| reads)
+    }
+
+    pub(super) fn all(&self) -> impl Iterator<Item = &OpenReads> {
+        self.0.values()
+    }
+}
+
+/// The reads of one caller. Tags grow in the order in which the calls were issued.
 #[derive(Debug, Default)]
 pub(super) struct OpenReads {
     /// Each node that is read, with the tag of the read.
@@ -21,26 +53,34 @@ pub(super) struct OpenReads {
 }
 
 impl OpenReads {
-    pub(super) fn sent(&mut self, tag: u64, request: &Request) {
-        each_read(request, |part| match part {
+    fn sent(&mut self, tag: u64, request: &Request) {
+        Part::each_read(request, &mut |part| match part {
             Part::Node(path) | Part::Child(path) => drop(self.nodes.insert((path, tag))),
             Part::Subtree(path) => self.subtrees.entry(tag).or_default().push(path),
         });
     }
 
     /// The request of a persistent watch is not kept, and reads only a subtree.
-    pub(super) fn answered(&mut self, tag: u64, request: Option<&Request>) {
+    fn answered(&mut self, tag: u64, request: Option<&Request>) {
         self.subtrees.remove(&tag);
         let Some(request) = request else { return };
-        each_read(request, |(Part::Node(path) | Part::Child(path) | Part::Subtree(path))| {
+        Part::each_read(request, &mut |(Part::Node(path) | Part::Child(path) | Part::Subtree(path))| {
             self.nodes.remove(&(path, tag));
         });
+    }
+
+    fn is_empty(&self) -> bool {
+        self.nodes.is_empty() && self.subtrees.is_empty()
+    }
+
+    pub(super) fn has_read_before(&self, tag: u64) -> bool {
+        self.nodes.iter().any(|(_, read)| *read < tag) || self.subtrees.range(..tag).next().is_some()
     }
 
     /// Returns whether `request` could change the answer to a read that was issued before it.
     pub(super) fn is_changed_by(&self, tag: u64, request: &Request) -> bool {
         let mut is_changed = false;
-        if !(self.nodes.is_empty() && self.subtrees.is_empty()) {
+        if !self.is_empty() {
             Part::each_changed(request, &mut |part| is_changed = is_changed || self.overlaps(tag, &part));
         }
         is_changed
@@ -68,12 +108,6 @@ impl OpenReads {
     }
 }
 
-fn each_read(request: &Request, mut visit: impl FnMut(Part)) {
-    if !matches!(request, Request::Query(Query::Machine { .. }, _)) {
-        Part::each_read(request, &mut visit);
-    }
-}
-
 /// Returns whether `path` is in the subtree at `top`.
 fn contains(top: &RequestPath, path: &RequestPath) -> bool {
     let below = path.as_str().strip_prefix(top.as_str().trim_end_matches('/'));
@@ -94,7 +128,7 @@ mod tests {
         assert!(!open.is_changed_by(0, &write), "{requests}");
         let waits = open.is_changed_by(3, &write);
         open.answered(2, Some(&read));
-        assert!(open.nodes.is_empty() && open.subtrees.is_empty(), "{requests}");
+        assert!(open.is_empty(), "{requests}");
         waits
     }
 
@@ -112,6 +146,7 @@ mod tests {
             "count /a/b, prune /a",
             "ephemerals /a, delete /ab/c",
             "get /a, close",
+            "query /machine, set /machine",
         ] {
             assert!(waits(requests), "{requests}");
         }
@@ -128,7 +163,6 @@ mod tests {
             "list /a, delete /a/b/c",
             "get /ab, prune /a",
             "count /a, delete /ab/c",
-            "query /machine, set /machine",
         ] {
             assert!(!waits(requests), "{requests}");
         }

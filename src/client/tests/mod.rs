@@ -6,6 +6,7 @@ mod direct;
 mod ensemble;
 mod heartbeats;
 mod one_shots;
+mod order;
 #[cfg(feature = "tokio-no-provider")]
 mod remote;
 mod resume;

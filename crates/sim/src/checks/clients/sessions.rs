@@ -106,7 +106,9 @@ impl SessionCheck {
     /// Handles a request that a client sends.
     pub(crate) fn request_sent(&self, connection: u64, tag: u64, request: &Request) {
         let order = match request {
-            Request::Read { level: ReadLevel::Local, .. } | Request::Heartbeat => Order::Immediate,
+            Request::Read { level: ReadLevel::Local, .. }
+            | Request::Query(_, ReadLevel::Local)
+            | Request::Heartbeat => Order::Immediate,
             _ => Order::Sequential,
         };
         let SessionCheckState { attached, sessions, .. } = &mut *self.state.lock();

@@ -337,7 +337,12 @@ impl Replica {
         let Some(client) = self.clients.get_mut(&reply.client) else { return Ok(()) };
         // Local reads and heartbeats are answered at once, not in order.
         let local = |request: &Request| {
-            matches!(request, Request::Read { level: ReadLevel::Local, .. } | Request::Heartbeat)
+            matches!(
+                request,
+                Request::Read { level: ReadLevel::Local, .. }
+                    | Request::Query(_, ReadLevel::Local)
+                    | Request::Heartbeat
+            )
         };
         let Some(place) = client.requests.iter().position(|(tag, _)| *tag == reply.tag) else {
             return Err(("ClientOrder", format!("#{} is answered, but was not requested", reply.tag)));

@@ -1,5 +1,5 @@
 //! Work in which the recipes meet: locks and a leadership at one path, a configuration whose stream nobody polls, shards that panic, a
-//! consumer and a task inside a job, and delayed items.
+//! consumer and a task inside a job, delayed items, and tasks that share the client.
 //!
 //! Its checks rely on fenced writes and on the ensemble's timestamps, so they hold under any fault. The file uses nothing of the
 //! simulator, because the tests of `explore` include it too.
@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use futures::FutureExt as _;
 use futures::channel::oneshot;
+use futures::future::join3;
 use parking_lot::Mutex;
 use quorate::client::Multi;
 use quorate::recipes::{
@@ -74,6 +75,9 @@ impl Combined {
             violated: Arc::new(violated),
         };
         session.spawn(all.clone().contend());
+        for _ in 0..3 {
+            session.spawn(all.clone().check_order());
+        }
 
         let (own, inside, in_order) = (all.clone(), session.clone(), Queue::new(client, IN_ORDER)?);
         session.lead(Leadership::new(client, "/combined/job")?, move |_| {
@@ -102,6 +106,35 @@ impl Combined {
             if let Ok(Some(count)) = self.take_turn().await {
                 self.progress.lock().counted += 1;
                 self.check_config(&config, count).await?;
+            }
+        }
+    }
+
+    /// Sends calls together, beside other tasks of the same client. Each read must show the write before it, and not the one behind it.
+    async fn check_order(self) -> Result<(), BoxError> {
+        let client = &self.client;
+        let node = loop {
+            // The disks may be full.
+            match client.create("/combined/order-", "").ephemeral().sequential().with_parents().await {
+                Ok(created) => break created.path,
+                Err(_) => self.pause(3_000).await,
+            }
+        };
+        let mut round = 0_u64;
+        loop {
+            round += 1;
+            // All tasks wake together, so that their calls overlap.
+            sleep(Duration::from_micros(500_000 - client.clock().now().time.as_micros() % 500_000)).await;
+            let [first, second] = [2 * round, 2 * round + 1].map(|number| number.to_string());
+            let write = |text| client.set(&node, text).into_future();
+            let answers = join3(write(&first), client.get(&node).into_future(), write(&second)).await;
+            if let (Ok(_), Ok(found), _) = answers
+                && found.bytes() != first
+            {
+                (self.violated)(&format!(
+                    "a read between the writes of {first} and {second} shows {:?}",
+                    found.bytes()
+                ));
             }
         }
     }
