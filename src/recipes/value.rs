@@ -1,7 +1,7 @@
 use bytes::Bytes;
 
 use crate::client::{Client, NodeData};
-use crate::types::{CreateMode, ErrorCode, PathError, ZnodePath};
+use crate::types::{CreateMode, ErrorCode, ExpectedVersion, PathError, ZnodePath};
 
 use super::RecipeError;
 use super::line::{Line, local_turn};
@@ -60,8 +60,11 @@ impl SharedValue {
         let _turn = local_turn(&self.client, &self.path).await?;
         let mut line = Line::new(&self.client, &self.path)?;
         loop {
-            let (old, is_contended) = line.look_during(self.read()).await;
-            let old = old?;
+            // Reads never go back in time, so only the first must ask the quorum.
+            let read = self.client.get(&self.path);
+            let (old, is_contended) =
+                line.look_during(if line.has_joined() { read } else { read.linearizable() }).await;
+            let old = if_exists(old)?;
             let Some(new) = change(old.as_ref().map(|old| old.data.as_deref().unwrap_or_default())) else {
                 return Ok(None);
             };
@@ -70,6 +73,13 @@ impl SharedValue {
                 continue;
             }
             let written = match &old {
+                Some(NodeData { stat, .. }) if line.has_joined() => {
+                    let (version, data) = (ExpectedVersion::Exactly(stat.version), new.as_ref());
+                    line.leave_with(|| {
+                        self.client.multi().set(&self.path, data, version).if_created_at(stat.czxid)
+                    })
+                    .await
+                }
                 Some(old) => self.client.compare_and_set(&self.path, &old.stat, &new).await,
                 None => {
                     self.client.create_with_containers(&self.path, new.as_ref(), CreateMode::PERSISTENT).await

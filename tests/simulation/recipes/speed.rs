@@ -321,3 +321,15 @@ fn groups_of_a_large_barrier_enter_one_after_the_other() {
         within(world, 1_000, join_all(callers(clients, 120).map(meet))).await;
     });
 }
+
+#[test]
+fn contended_update_leaves_its_line_in_the_same_write() {
+    check(async |world, _| {
+        let clients: Vec<_> = (0..20).map(|_| world.client()).collect();
+        join_all(clients.iter().map(|client| client.put("/count", "0").into_future())).await;
+        let add = async |client| Counter::new(client, "/count").unwrap().add(1).await.unwrap();
+        // Each client tries once, finds that the line has no node yet, joins it, and then succeeds.
+        let writes = writes_of(world, join_all(clients.iter().map(add))).await;
+        assert!(writes <= 4 * 20 + 5, "{writes} writes");
+    });
+}
