@@ -1,20 +1,22 @@
 use std::time::Duration;
 
-use futures::StreamExt as _;
-use futures::future::join_all;
+use futures::future::{join_all, try_join_all};
 use futures::stream::FuturesUnordered;
+use futures::{FutureExt as _, StreamExt as _};
 
-use crate::client::{Client, Multi};
+use crate::client::{Client, Multi, TaskKind};
 use crate::types::{PathError, WriteResult, ZnodePath};
 
+use super::exclusion::{Kind, Verdict, verdict};
 use super::guard::write_while_held;
 use super::place::acquire_within;
 use super::{Guard, Lock, Loss, RecipeError};
 
 /// Several [`Lock`]s that a client holds together: either all of them, or none.
 ///
-/// The locks are always acquired in the sorted order of their paths. So clients that need some of the same locks cannot
-/// deadlock, in whatever order they list the paths. Other programs must acquire the locks in this order too.
+/// Free locks are acquired together. If one is busy, the client releases those after it in the sorted order of their paths, and waits.
+/// So clients that need some of the same locks cannot deadlock,
+/// in whatever order they list the paths. Other programs must acquire the locks in this order too.
 ///
 /// ```
 /// # use quorate::ExpectedVersion;
@@ -65,11 +67,27 @@ impl MultiLock {
     /// Returns an error if the session ends, if the servers refuse a request, or if a lock is lost while the client waits for the
     /// next one. After an error, the client holds none of the locks.
     pub async fn acquire(&self) -> Result<MultiGuard, RecipeError> {
+        self.client.observed(TaskKind::Method("acquire"), self.take_all().boxed()).await
+    }
+
+    /// Joins all lines at once, which acquires the free locks. From the first busy one on, it acquires them one by one.
+    async fn take_all(&self) -> Result<MultiGuard, RecipeError> {
+        let joining: Vec<_> = self.locks.iter().map(|lock| lock.join(Kind::Lock).boxed()).collect();
+        let mut places = try_join_all(joining).await?;
+        let busy =
+            places.iter().position(|(own, line)| verdict(line, own.path().name()) != Some(Verdict::Hold));
+        if let Some(busy) = busy {
+            // A place at a later lock could deadlock while the client waits for an earlier one.
+            places.truncate(busy + 1);
+        }
         let mut held = self.none();
-        for lock in &self.locks {
+        for (lock, (place, line)) in self.locks.iter().zip(places) {
+            held.guards.push(lock.wait_for_turn(Kind::Lock, place, line).await?.0);
+        }
+        for lock in self.locks.iter().skip(held.guards.len()) {
             held.guards.push(lock.acquire().await?);
         }
-        held.checked().await
+        if busy.is_some() { held.checked().await } else { Ok(held) }
     }
 
     /// Like [`acquire`](Self::acquire), but fails with [`Busy`](RecipeError::Busy) if this takes longer than `timeout`. The error

@@ -333,3 +333,14 @@ fn contended_update_leaves_its_line_in_the_same_write() {
         assert!(writes <= 4 * 20 + 5, "{writes} writes");
     });
 }
+
+#[test]
+fn free_locks_are_acquired_together() {
+    check(async |world, [client, ..]| {
+        client.put("/locks", "").await.unwrap();
+        let locks =
+            quorate::recipes::MultiLock::new(client, (0..20).map(|number| format!("/locks/{number}")))
+                .unwrap();
+        within(world, 20, locks.acquire()).await.unwrap().release().await.unwrap();
+    });
+}
