@@ -5,7 +5,7 @@ use std::pin::pin;
 use std::time::Duration;
 
 use futures::FutureExt as _;
-use futures::future::{join_all, select};
+use futures::future::{Either, join_all, select};
 
 use quorate::recipes::{Counter, DoubleBarrier, Mirror, Queue, RecipeError, RwLock, Semaphore, contenders};
 use quorate::{Client, ErrorCode, ExpectedVersion};
@@ -342,5 +342,23 @@ fn free_locks_are_acquired_together() {
             quorate::recipes::MultiLock::new(client, (0..20).map(|number| format!("/locks/{number}")))
                 .unwrap();
         within(world, 20, locks.acquire()).await.unwrap().release().await.unwrap();
+    });
+}
+
+#[test]
+fn try_in_a_long_line_finds_a_writer_wherever_its_name_sorts() {
+    check(async |_, [first, _, last]| {
+        for (path, readers, writer) in [("/a", first, last), ("/b", last, first)] {
+            let (shared, exclusive) =
+                (RwLock::new(readers, path).unwrap(), RwLock::new(writer, path).unwrap());
+            let guards = join_all((0..100).map(|_| shared.try_read())).await;
+            assert!(guards.iter().all(Result::is_ok));
+            assert!(matches!(exclusive.try_write().await, Err(RecipeError::Busy(_))));
+            let refused = pin!(async {
+                while contenders(readers, path).await.unwrap().len() <= 100 {}
+                assert!(matches!(shared.try_read().await, Err(RecipeError::Busy(_))));
+            });
+            assert!(matches!(select(pin!(exclusive.write()), refused).await, Either::Right(_)));
+        }
     });
 }
