@@ -1,4 +1,6 @@
-use futures::future::try_join3;
+use std::pin::pin;
+
+use futures::future::{Either, select, try_join3};
 
 use crate::client::{Client, ClientError, NodeData, ParentKind};
 use crate::types::{ErrorCode, PathError, Read, ReadResult, ZnodePath, Zxid};
@@ -90,6 +92,16 @@ impl DoubleBarrier {
                 (Some(_), Some((_, name))) => {
                     drop(node.watch);
                     wait_until_deleted(client, &path.join(name)?).await?;
+                }
+                // The last member of the next group admits it. If that member is gone first, another one takes its place.
+                (Some((last, name)), None) if own > *last => {
+                    let last = path.join(name)?;
+                    match select(pin!(changed(client, node.watch)), pin!(wait_until_deleted(client, &last)))
+                        .await
+                    {
+                        Either::Left((admitted, _)) => drop(admitted?),
+                        Either::Right((deleted, _)) => deleted?,
+                    }
                 }
                 (Some((last, _)), None) => {
                     let set = client.compare_and_set(path, &node.value.stat, last.to_string()).await;

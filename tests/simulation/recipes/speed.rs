@@ -362,3 +362,30 @@ fn try_in_a_long_line_finds_a_writer_wherever_its_name_sorts() {
         }
     });
 }
+
+#[test]
+fn only_the_next_group_writes_to_a_barrier() {
+    check(async |world, clients| {
+        let meet = async |client| {
+            DoubleBarrier::new(client, "/round", 5).unwrap().enter().await.unwrap().leave().await.unwrap();
+        };
+        let writes = writes_of(world, join_all(callers(clients, 100).map(meet))).await;
+        assert!(writes <= 5 * 100, "{writes} writes");
+    });
+}
+
+#[test]
+fn group_enters_a_barrier_although_its_last_member_gives_up() {
+    check(async |world, [client, ..]| {
+        let barrier = DoubleBarrier::new(client, "/round", 2).unwrap();
+        let mut first = pin!(barrier.enter());
+        assert!(world.timeout(millis(100), &mut first).await.is_none());
+        // This member is no longer polled, so it admits nobody.
+        let mut stalled = Box::pin(barrier.enter());
+        assert!((&mut stalled).now_or_never().is_none());
+        let mut third = pin!(barrier.enter());
+        assert!(world.timeout(millis(100), &mut third).await.is_none());
+        drop(stalled);
+        assert!(within(world, 100, join_all([first, third])).await.iter().all(Result::is_ok));
+    });
+}
