@@ -132,7 +132,7 @@ public class CuratorCallers {
             sync(clients.get(index), path);
         }
         for (int number = 0; number < callers; number++) {
-            var caller = new Caller(clients.get(number % clientCount), path + "/own-" + number);
+            var caller = new Caller(clients.get(number % clientCount), number);
             tasks.add(new FutureTask<>(caller::run));
             new Thread(tasks.get(number)).start();
         }
@@ -175,13 +175,15 @@ public class CuratorCallers {
 
     class Caller {
         final CuratorFramework client;
+        final int number;
         final String own;
         final byte[] data = new byte[size];
         long calls;
 
-        Caller(CuratorFramework client, String own) {
+        Caller(CuratorFramework client, int number) {
             this.client = client;
-            this.own = own;
+            this.number = number;
+            own = path + "/own-" + number;
         }
 
         void awaitStart() throws Exception {
@@ -196,6 +198,15 @@ public class CuratorCallers {
                 call.make();
             } while (feature.equals("DoubleBarrier") ? calls < Math.max(100 / callers, 2) : System.nanoTime() < deadline);
             lastEnd.accumulateAndGet(System.nanoTime(), Math::max);
+        }
+
+        /** Sets `key` in one of `period` calls, and gets it in the others. */
+        void mix(String key, int period) throws Exception {
+            client.create().orSetData().forPath(key, data);
+            repeat(() -> {
+                if ((calls + number) % period == 0) client.setData().forPath(key, data);
+                else check(Arrays.equals(client.getData().forPath(key), data), "the data differs");
+            });
         }
 
         void hold(int limit) {
@@ -234,6 +245,9 @@ public class CuratorCallers {
                     client.getData().forPath(own);
                 });
                 case "Set" -> repeat(() -> client.setData().forPath(own, data));
+                case "MixedOwnKeys" -> mix(own, 2);
+                case "MixedOneKey" -> mix(shared, 2);
+                case "MostlyGets" -> mix(shared, 20);
                 case "CreateAndDelete" -> repeat(() -> client.delete().forPath(client.create().forPath(own + "/child", data)));
                 case "Multi" -> repeat(() -> {
                     var sets = new ArrayList<CuratorOp>();

@@ -45,6 +45,17 @@ impl Caller {
         Ok(goes_on)
     }
 
+    /// Returns whether the current call is a write, for a feature that may mix reads and writes.
+    fn writes(&self) -> bool {
+        let turn = self.calls + u64::from(self.number);
+        match self.load.feature {
+            Feature::Query => false,
+            Feature::Command => true,
+            Feature::MostlyGets => turn.is_multiple_of(20),
+            _ => turn.is_multiple_of(2),
+        }
+    }
+
     /// Fails if more than `limit` callers hold something at the same time.
     async fn hold(holders: &AtomicUsize, limit: usize) -> Result<()> {
         ensure!(holders.fetch_add(1, Ordering::Relaxed) < limit, "there are more than {limit} holders");
@@ -72,6 +83,15 @@ impl Caller {
             Feature::Get => repeat!(ensure!(client.get(own).await?.bytes() == data)),
             Feature::LinearizableGet => repeat!(client.get(own).linearizable().await?),
             Feature::Set => repeat!(client.set(own, &data).await?),
+            Feature::MixedOwnKeys | Feature::MixedOneKey | Feature::MostlyGets => {
+                let key = if feature == Feature::MixedOwnKeys { own } else { shared };
+                client.put(key, &data).await?;
+                repeat!(if self.writes() {
+                    client.set(key, &data).await?;
+                } else {
+                    ensure!(client.get(key).await?.bytes() == data);
+                });
+            }
             Feature::CreateAndDelete => {
                 repeat!(client.delete(&client.create(format!("{own}/child"), &data).await?.path).await?)
             }
@@ -93,14 +113,14 @@ impl Caller {
                 }
                 ensure!(count == size)
             }),
-            Feature::Command | Feature::Query => {
+            Feature::Command | Feature::Query | Feature::MixedMachine => {
                 let map = client.machine::<Map>(MACHINE);
                 map.send((number, data.clone())).await?;
-                if feature == Feature::Command {
-                    repeat!(map.send((number, data.clone())).await?);
+                repeat!(if self.writes() {
+                    map.send((number, data.clone())).await?;
                 } else {
-                    repeat!(ensure!(map.query(number).await?.as_ref() == Some(&data)));
-                }
+                    ensure!(map.query(number).await?.as_ref() == Some(&data));
+                });
             }
             Feature::Lock => repeat!({
                 let guard = Lock::new(client, shared)?.acquire().await?;

@@ -13,6 +13,9 @@ pub enum Feature {
     Get,
     LinearizableGet,
     Set,
+    MixedOwnKeys,
+    MixedOneKey,
+    MostlyGets,
     CreateAndDelete,
     Multi,
     Watch,
@@ -20,6 +23,7 @@ pub enum Feature {
     Entries,
     Command,
     Query,
+    MixedMachine,
     Lock,
     FreeLock,
     ReadLock,
@@ -71,7 +75,10 @@ impl Feature {
     }
 
     pub const fn is_in_curator(self) -> bool {
-        !matches!(self, Self::Entries | Self::Command | Self::Query | Self::Registry | Self::Route)
+        !matches!(
+            self,
+            Self::Entries | Self::Command | Self::Query | Self::MixedMachine | Self::Registry | Self::Route
+        )
     }
 }
 
