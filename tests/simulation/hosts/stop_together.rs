@@ -82,7 +82,8 @@ fn slowest_replica_saves_its_shard_and_the_others_end_soon_after_it() {
     for work in [&[1_500, 0, 50][..], &[0, 1_500, 50], &[0, 50, 1_500], &[0, 0, 0, 1_500]] {
         check(0..2, async |world: World| {
             let apps = signal_all(&world, Duration::ZERO, work).await;
-            world.sleep(seconds(4)).await;
+            // The slowest exits after 2.5 s. A voter that notices this only after its leader has gone searches for another second.
+            world.sleep(Duration::from_millis(4_500)).await;
             assert!(apps.iter().all(|app| app.has_saved.load(Ordering::Relaxed)), "{work:?}");
             assert!(!running(&apps).contains(&true), "{work:?}");
         });
