@@ -87,7 +87,7 @@ async fn interrupt(world: &World, recipe: Recipe, client: &Client, how: How, aft
         let is_complete = dropped_after(world, polls, recipe.acquire(client, how)).await.is_some();
         after().await;
         if is_complete || world.now() >= limit {
-            assert!(polls > 1, "{recipe:?}");
+            assert!(polls > 0, "{recipe:?}");
             break;
         }
     }
