@@ -9,7 +9,7 @@ use super::draws::{millis, pick, seconds};
 use super::workers::Profile;
 use crate::disk::DiskLoss;
 use crate::world::host::{Addresses, Conditions};
-use crate::{Latency, StorageConfig, WorldConfig};
+use crate::{Latency, Rate, StorageConfig, WorldConfig};
 
 /// The number of replicas in a large service.
 const FLEET: usize = 20;
@@ -127,8 +127,14 @@ impl WorldSetup {
             has_clients_runtime: false,
         };
         let loss = pick(rng, [DiskLoss::Ordered, DiskLoss::Adversarial]);
+        let mut disk_latency =
+            Latency { spread: Duration::from_micros(1 << rng.below(15)), ..Latency::default() };
+        // The tail of a slow disk lasts long enough to be a hang, and a calm world promises that there is no fault.
+        if disk_latency.spread > millis(3) && services.iter().any(|setup| setup.is_calm) {
+            disk_latency.tail = Rate::NEVER;
+        }
         let config = WorldConfig {
-            disk_latency: Latency { spread: Duration::from_micros(1 << rng.below(15)), ..Latency::default() },
+            disk_latency,
             files: StorageConfig { loss, ..StorageConfig::default() },
             time_limit: Duration::from_secs(3_600),
             ..WorldConfig::without_servers()
