@@ -213,3 +213,14 @@ fn starter_gets_its_verdict_under_load_although_the_followers_are_minutes_slower
     }
     assert!(has_served(&cluster, 5));
 }
+
+#[test]
+fn slow_starter_does_not_spend_all_its_tasks_on_rounds_that_time_out() {
+    let mut cluster = fleet(with::<Good>, [100, 100, 1, 1, 200]);
+    begin_start(&mut cluster, 5, with::<Good>);
+    for _ in 0..50 {
+        add(&mut cluster, 1);
+        cluster.run_for(seconds(20));
+    }
+    assert!(has_served(&cluster, 5));
+}
