@@ -15,8 +15,8 @@ use super::{Guard, Lock, Loss, RecipeError};
 /// Several [`Lock`]s that a client holds together: either all of them, or none.
 ///
 /// Free locks are acquired together. If one is busy, the client releases those after it in the sorted order of their paths, and waits.
-/// So clients that need some of the same locks cannot deadlock,
-/// in whatever order they list the paths. Other programs must acquire the locks in this order too.
+/// So clients that need some of the same locks cannot deadlock, in whatever order they list the paths. Other programs must
+/// acquire the locks in this order too.
 ///
 /// ```
 /// # use quorate::ExpectedVersion;
