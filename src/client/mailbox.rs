@@ -20,13 +20,21 @@ struct MailboxState<T> {
     capacity: usize,
     last: Option<T>,
     closed: bool,
+    /// Whether the writer has items that it cannot push yet.
+    is_delayed: bool,
     reader: Option<Waker>,
 }
 
 impl<T> Mailbox<T> {
     pub(super) fn new(capacity: usize) -> Self {
-        let inner =
-            MailboxState { queue: VecDeque::new(), capacity, last: None, closed: false, reader: None };
+        let inner = MailboxState {
+            queue: VecDeque::new(),
+            capacity,
+            last: None,
+            closed: false,
+            is_delayed: false,
+            reader: None,
+        };
         Self { state: Arc::new(Mutex::new(inner)), spin_guard: SpinGuard::default() }
     }
 
@@ -62,6 +70,19 @@ impl<T> Mailbox<T> {
                 Poll::Pending
             }
         }
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        let inner = self.state.lock();
+        inner.queue.is_empty() && inner.last.is_none()
+    }
+
+    pub(super) fn set_delayed(&self, is_delayed: bool) {
+        self.state.lock().is_delayed = is_delayed;
+    }
+
+    pub(super) fn is_delayed(&self) -> bool {
+        self.state.lock().is_delayed
     }
 
     /// Returns whether all other clones of this mailbox were dropped.

@@ -19,7 +19,10 @@ impl Part {
             Request::Read { read, .. } => Self::of_read(read, visit),
             Request::Query(Query::Machine { path, .. }, _) => visit(Self::Node(path.clone())),
             // A watch that is registered too late misses the events of the writes behind it.
-            Request::Query(Query::Entries { path, .. } | Query::Changes { path, .. }, _)
+            Request::Query(
+                Query::Entries { path, .. } | Query::Changes { path, .. } | Query::ChangedNodes { path, .. },
+                _,
+            )
             | Request::Watch(WatchRequest::Add { path, .. } | WatchRequest::Resume { path, .. }) => {
                 visit(Self::Subtree(path.clone()));
             }

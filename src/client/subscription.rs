@@ -71,6 +71,7 @@ impl Subscription {
         if !std::mem::replace(&mut self.is_live, false) {
             return;
         }
+        self.mailbox.set_delayed(true);
         self.since = self.since.max(events_through);
         // Events arrive in order: when the first event of a transaction has arrived, so have all events of earlier
         // transactions.
@@ -102,6 +103,7 @@ impl Subscription {
         self.since = self.since.max(now);
         self.newest.clear();
         self.is_live = true;
+        self.mailbox.set_delayed(false);
     }
 
     /// Like [`started`](Self::started), but reports to the stream that events up to `now` may be missing.

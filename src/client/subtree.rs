@@ -12,7 +12,7 @@ use futures::future::try_join3;
 use futures::stream::{self, BoxStream};
 use futures::{FutureExt as _, Stream, StreamExt as _};
 
-use super::walk::Walk;
+use super::walk::{Pace, Walk};
 use super::{Client, ClientError, WatchItem, WatchStream};
 
 use crate::node::SpinGuard;
@@ -155,7 +155,8 @@ impl Follower {
         client: &Client,
         root: &ZnodePath,
     ) -> Result<(BTreeMap<ZnodePath, Value>, Self), Interruption> {
-        let mut walk = Walk::of_tree(client, root, usize::MAX);
+        let mut pace = Pace::new();
+        let mut walk = Walk::of_tree(client, root, usize::MAX, &mut pace);
         let watch = client.watch(root).recursive().call(|watch, zxid| (watch, zxid));
         // The three requests travel together, and are executed in this order.
         let (identities, (watch, fetched), ()) = try_join3(client.who_am_i(), watch, walk.step()).await?;

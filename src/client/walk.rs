@@ -12,7 +12,7 @@ use futures::future::join_all;
 
 use super::{Client, ClientError, NodeData};
 
-use crate::types::{ChildCursor, ErrorCode, Query, Read, ReadResult, Refusal, Stat, ZnodePath};
+use crate::types::{ChildCursor, ErrorCode, Query, Read, ReadResult, Refusal, Stat, Time, ZnodePath};
 
 /// The first and smallest window, in bytes.
 const MIN_WINDOW: usize = 32 << 10;
@@ -29,9 +29,6 @@ const REQUESTS: usize = 16;
 /// By which factor the number of reads in a request shrinks after a refusal, and grows again with each step.
 const BATCH_FACTOR: usize = 4;
 
-/// The bytes of a result beside its data or names: mostly the stat.
-const RESULT_LEN: usize = 80;
-
 /// The bytes that a child's name is assumed to have.
 const NAME_LEN: usize = 32;
 
@@ -42,13 +39,38 @@ pub(super) struct Walk<'a> {
     client: &'a Client,
     root: &'a ZnodePath,
     unread: VecDeque<Visit>,
+    pace: &'a mut Pace,
+    /// How many reads each request of the next step may have.
+    batch: usize,
+    nodes: BTreeMap<ZnodePath, NodeData>,
+}
+
+/// What the answers so far have shown about the speed of a link.
+pub(super) struct Pace {
     /// How many bytes the next step may ask for. It exceeds that by less than one node.
     window: usize,
-    /// How many reads each of its requests may have.
-    batch: usize,
     /// The time of the quickest step, which is about that of a round trip.
     quickest: Duration,
-    nodes: BTreeMap<ZnodePath, NodeData>,
+}
+
+impl Pace {
+    pub(super) const fn new() -> Self {
+        Self { window: MIN_WINDOW, quickest: Duration::MAX }
+    }
+
+    pub(super) const fn window(&self) -> usize {
+        self.window
+    }
+
+    /// Adapts the window to a step that `began` at this time, and has now received `arrived` bytes.
+    pub(super) fn record(&mut self, client: &Client, began: Time, arrived: usize) {
+        let now = client.clock().now().time;
+        let lease = client.valid_until().map_or(Duration::ZERO, |until| until.since(now));
+        self.quickest = self.quickest.min(now.since(began));
+        // A step should take a fifth of what is left of the lease. But on a long link, it must be allowed more than its round trip.
+        let allowed = (self.quickest * 2).clamp(lease / 5, lease / 2);
+        self.window = next_window(self.window, arrived, now.since(began), allowed);
+    }
 }
 
 /// One read of a walk.
@@ -65,30 +87,15 @@ enum Part {
     Children { after: Option<ChildCursor>, count: usize },
 }
 
-impl Client {
-    /// Reads `root`, and this many levels below it, as a [`Walk`].
-    pub(crate) async fn read_tree(
-        &self,
-        root: &ZnodePath,
-        levels: usize,
-    ) -> Result<BTreeMap<ZnodePath, NodeData>, ClientError> {
-        Walk::of_tree(self, root, levels).finish().await
-    }
-
-    /// Reads these nodes at or below `root`, without their children.
-    pub(crate) async fn read_nodes(
-        &self,
-        root: &ZnodePath,
-        paths: Vec<ZnodePath>,
-    ) -> Result<BTreeMap<ZnodePath, NodeData>, ClientError> {
-        Walk::of_nodes(self, root, paths).finish().await
-    }
-}
-
 impl<'a> Walk<'a> {
     /// Prepares to read `root`, and this many levels below it.
-    pub(super) fn of_tree(client: &'a Client, root: &'a ZnodePath, levels: usize) -> Self {
-        let mut walk = Self::of_nodes(client, root, Vec::new());
+    pub(super) fn of_tree(
+        client: &'a Client,
+        root: &'a ZnodePath,
+        levels: usize,
+        pace: &'a mut Pace,
+    ) -> Self {
+        let mut walk = Self::of_nodes(client, root, Vec::new(), pace);
         walk.unread.push_back(Visit { path: root.clone(), part: Part::Data { len: 0 }, levels: 0 });
         if levels > 0 {
             let part = Part::Children { after: None, count: 0 };
@@ -97,17 +104,15 @@ impl<'a> Walk<'a> {
         walk
     }
 
-    fn of_nodes(client: &'a Client, root: &'a ZnodePath, paths: Vec<ZnodePath>) -> Self {
+    /// Prepares to read these nodes at or below `root`, without their children.
+    pub(super) fn of_nodes(
+        client: &'a Client,
+        root: &'a ZnodePath,
+        paths: Vec<ZnodePath>,
+        pace: &'a mut Pace,
+    ) -> Self {
         let unread = paths.into_iter().map(|path| Visit { path, part: Part::Stat, levels: 0 }).collect();
-        Self {
-            client,
-            root,
-            unread,
-            window: MIN_WINDOW,
-            batch: Query::PAGE_ITEMS,
-            quickest: Duration::MAX,
-            nodes: BTreeMap::new(),
-        }
+        Self { client, root, unread, pace, batch: Query::PAGE_ITEMS, nodes: BTreeMap::new() }
     }
 
     /// Reads the rest, and returns all nodes.
@@ -123,7 +128,6 @@ impl<'a> Walk<'a> {
         let batches = self.take_batches();
         let began = self.client.clock().now().time;
         let answers = join_all(batches.iter().map(|visits| read_together(self.client, visits))).await;
-        let now = self.client.clock().now().time;
 
         self.batch = (self.batch * BATCH_FACTOR).min(Query::PAGE_ITEMS);
         let mut arrived = 0;
@@ -141,11 +145,7 @@ impl<'a> Walk<'a> {
                 }
             }
         }
-        let lease = self.client.valid_until().map_or(Duration::ZERO, |until| until.since(now));
-        self.quickest = self.quickest.min(now.since(began));
-        // A step should take a fifth of what is left of the lease. But on a long link, it must be allowed more than its round trip.
-        let allowed = (self.quickest * 2).clamp(lease / 5, lease / 2);
-        self.window = next_window(self.window, arrived, now.since(began), allowed);
+        self.pace.record(self.client, began, arrived);
         Ok(())
     }
 
@@ -158,11 +158,11 @@ impl<'a> Walk<'a> {
             *part = Part::Data { len: 0 };
         }
         let (mut batches, mut total) = (Vec::new(), 0);
-        while batches.len() < REQUESTS && total < self.window && !self.is_done() {
+        while batches.len() < REQUESTS && total < self.pace.window && !self.is_done() {
             let (mut visits, mut len) = (Vec::new(), 0);
             while visits.len() < self.batch
-                && len < self.window / REQUESTS
-                && total + len < self.window
+                && len < self.pace.window / REQUESTS
+                && total + len < self.pace.window
                 && let Some(visit) = self.unread.pop_front()
             {
                 len += visit.len();
@@ -235,7 +235,7 @@ impl Visit {
             Part::Data { len } => len,
             Part::Children { count, .. } => count * NAME_LEN,
         };
-        self.path.as_str().len() + RESULT_LEN + contents
+        self.path.as_str().len() + Query::NODE_LEN + contents
     }
 }
 

@@ -67,6 +67,26 @@ impl WatchStream {
     pub async fn next(&mut self) -> Option<WatchItem> {
         std::future::poll_fn(|context| self.mailbox.poll_next(context)).await
     }
+
+    pub(crate) fn backlog(&self) -> WatchBacklog {
+        WatchBacklog(self.mailbox.clone())
+    }
+}
+
+/// A view of the items that a [`WatchStream`] has yet to yield.
+#[derive(Debug)]
+pub(crate) struct WatchBacklog(Mailbox<WatchItem>);
+
+impl WatchBacklog {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Returns whether the backlog has the items for all changes that any response so far has shown. After a reconnect, responses
+    /// can arrive before the watch is registered again.
+    pub(crate) fn is_complete(&self) -> bool {
+        !self.0.is_delayed()
+    }
 }
 
 impl Stream for WatchStream {

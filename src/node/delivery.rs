@@ -45,6 +45,7 @@ fn answer_size(answer: &Answer) -> usize {
             page.entries.iter().map(|entry| size_of_val(entry) + entry.name.len() + entry.data.len()).sum()
         }
         Answer::Changes(page) => page.changes.iter().map(change_size).sum(),
+        Answer::ChangedNodes(nodes) => nodes.iter().map(changed_node_size).sum(),
         Answer::Machine(answer) => answer.bytes.len(),
         Answer::Done | Answer::Compacted { .. } => 0,
     }
@@ -52,6 +53,10 @@ fn answer_size(answer: &Answer) -> usize {
 
 fn change_size(change: &NodeChange) -> usize {
     size_of_val(change) + change.path.as_str().len() + change.data.as_ref().map_or(0, |data| data.len())
+}
+
+fn changed_node_size(node @ (path, found): &(ZnodePath, Result<ReadResult, ErrorCode>)) -> usize {
+    size_of_val(node) + path.as_str().len() + found.as_ref().map_or(0, found_size)
 }
 
 fn written_size(written: &WriteResult) -> usize {

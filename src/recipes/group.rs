@@ -1,23 +1,18 @@
-use std::fmt;
-use std::future::poll_fn;
-use std::sync::Arc;
-use std::task::Poll;
+use std::pin::pin;
 
 use bytes::Bytes;
 use futures::FutureExt as _;
-use futures::future::BoxFuture;
-use parking_lot::Mutex;
+use futures::future::{Either, select};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::client::{Client, ClientError, NodeData, SessionState};
+use crate::client::{Client, NodeData, SessionState};
 use crate::types::{PathError, SessionId, ZnodePath, Zxid};
 
-use super::mirror_copy::MirrorCopy;
-use super::mirror_updater::{Scope, Updater};
+use super::frozen::FrozenWarning;
 use super::place::{MEMBER, Place};
 use super::resumable::Resumable;
-use super::{Guard, RecipeError};
+use super::{Guard, Mirror, MirrorChanges, RecipeError};
 
 /// A group that clients can join, and whose members they can list. Each member has data, which serde writes as JSON.
 ///
@@ -124,35 +119,22 @@ impl GroupMember {
     }
 }
 
-/// The members of a [`Group`], kept up to date by one watch.
+/// The members of a [`Group`]. From its first use on, a [`Mirror`] keeps it up to date.
 #[derive(Debug)]
 pub struct Members {
     client: Client,
     path: ZnodePath,
     /// Caches the members' nodes. `None` before the first use, and after an error.
-    mirror: Option<PolledCopy>,
-    opening: Resumable<Result<PolledCopy, ClientError>>,
+    mirror: Option<(Mirror, MirrorChanges)>,
+    opening: Resumable<Result<(Mirror, MirrorChanges), RecipeError>>,
     /// Whether the mirror has changed since `members` was read from it.
     is_stale: bool,
     members: Vec<GroupMember>,
 }
 
-/// A copy that is updated by the calls that read it. So a call can see all events that have arrived before it.
-struct PolledCopy {
-    copy: Arc<Mutex<MirrorCopy>>,
-    updating: BoxFuture<'static, ClientError>,
-}
-
-impl fmt::Debug for PolledCopy {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("PolledCopy").finish_non_exhaustive()
-    }
-}
-
 impl Members {
-    /// Returns the members, in the order in which they joined. Sends requests only if something has changed. While the
-    /// client is disconnected, returns the last known members. If members keep updating their data, one member's data may be
-    /// slightly newer than another's.
+    /// Returns the members, in the order in which they joined. The list shows one moment, and includes all changes of which the client
+    /// has heard. While the client is disconnected, returns the last known members.
     ///
     /// # Errors
     ///
@@ -175,40 +157,39 @@ impl Members {
 
     /// Applies all changes that arrived before the call. Returns whether the members differ from before.
     pub(super) async fn update(&mut self, wait: Wait) -> Result<bool, RecipeError> {
-        let PolledCopy { copy, updating } = match &mut self.mirror {
+        let (mirror, changes) = match &mut self.mirror {
             Some(mirror) => mirror,
             None => {
                 self.is_stale = true;
-                let scope = Scope::new(&self.client, self.path.clone(), 1);
-                let open = || async move {
-                    let updater = Updater::start(scope).await?;
-                    Ok(PolledCopy { copy: updater.copy(), updating: updater.run().boxed() })
+                let open = || {
+                    let (client, path) = (self.client.clone(), self.path.clone());
+                    async move {
+                        Mirror::open(&client, FrozenWarning::new(&client, "Members", &path), path, 1).await
+                    }
                 };
                 self.mirror.insert(self.opening.run(open).await?)
             }
         };
-        let (client, is_stale) = (&self.client, &mut self.is_stale);
-        let pass = copy.lock().started.next();
-        let received = poll_fn(|context| {
-            if let Poll::Ready(error) = updating.poll_unpin(context) {
-                return Poll::Ready(Err(error));
+        let received = async {
+            if wait == Wait::ForChange && !self.is_stale {
+                changes.next().await.transpose()?;
+                self.is_stale = true;
             }
-            // While the client is disconnected, no events can arrive.
-            let (is_connected, mut copy) = (client.state() == SessionState::Connected, copy.lock());
-            while copy.next_change().is_some() {
-                *is_stale = true;
+            catch_up(&self.client, mirror).await?;
+            while let Some(Some(change)) = changes.next().now_or_never() {
+                change?;
+                self.is_stale = true;
             }
-            let is_done = (*is_stale || wait == Wait::No) && (copy.has_caught_up(pass) || !is_connected);
-            if is_done { Poll::Ready(Ok(())) } else { Poll::Pending }
-        });
+            Ok(())
+        };
         if let Err(error) = received.await {
             self.mirror = None;
-            return Err(error.into());
+            return Err(error);
         }
-        if !std::mem::take(is_stale) {
+        if !std::mem::take(&mut self.is_stale) {
             return Ok(false);
         }
-        let nodes = Arc::clone(&copy.lock().nodes);
+        let nodes = mirror.nodes();
         let children = nodes.iter().filter(|(path, _)| **path != self.path);
         let mut members: Vec<_> = children.map(|(path, node)| GroupMember::new(path, node)).collect();
         members.sort_by(|one, other| one.order().cmp(&other.order()));
@@ -220,6 +201,23 @@ impl Members {
     /// Returns the cached members, without looking for changes.
     pub(super) fn known(&self) -> &[GroupMember] {
         &self.members
+    }
+}
+
+/// Waits until the mirror includes the events that have arrived, or until it cannot read them because the client is disconnected.
+async fn catch_up(client: &Client, mirror: &Mirror) -> Result<(), RecipeError> {
+    if client.state().is_final() {
+        return Err(client.final_error().into());
+    }
+    if mirror.has_caught_up() {
+        return Ok(());
+    }
+    let mut states = client.states();
+    let disconnected =
+        async { while client.state() == SessionState::Connected && states.next().await.is_some() {} };
+    match select(pin!(disconnected), pin!(mirror.catch_up(client.last_seen()))).await {
+        Either::Left(_) => Ok(()),
+        Either::Right((outcome, _)) => outcome,
     }
 }
 

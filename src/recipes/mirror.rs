@@ -5,21 +5,25 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
+use futures::channel::{mpsc, oneshot};
 use futures::stream::Stream;
 use parking_lot::Mutex;
 
 use super::background::Background;
 use super::frozen::FrozenWarning;
-use crate::client::{Client, NodeData, SessionState};
+use crate::client::{Client, ClientError, NodeData, SessionState};
 use crate::node::SpinGuard;
-use crate::types::ZnodePath;
+use crate::types::{ErrorCode, ZnodePath, Zxid};
 
 use super::RecipeError;
 use super::mirror_copy::{MirrorChange, MirrorCopy};
-use super::mirror_updater::{Scope, Updater};
+use super::mirror_updater::{Updater, Waiter};
 
 /// A local cache of one node, of a node and its children, or of a whole subtree. Reading from the cache sends no
 /// request to the servers.
+///
+/// The copy shows only states that the tree has had: it never has part of a transaction, or a write without the earlier ones. It may
+/// skip states. To read several nodes from one state, use [`nodes`](Self::nodes). To read your own write, [wait for it](Self::wait_for).
 ///
 /// The copy keeps itself up to date. [`MirrorChanges`] reports its changes, and may be dropped. The root of the copy need not exist, and can
 /// be deleted and created again. The client must be allowed to read the root; other nodes that it may not read are left
@@ -52,6 +56,7 @@ pub struct Mirror {
     client: Client,
     copy: Arc<Mutex<MirrorCopy>>,
     frozen: Arc<FrozenWarning>,
+    waiters: mpsc::UnboundedSender<Waiter>,
     _updating: Arc<Background>,
 }
 
@@ -102,7 +107,7 @@ impl Mirror {
         self.copy.lock().nodes.get(path).cloned()
     }
 
-    /// Returns a point-in-time view of all nodes. This is cheap, because the map is copy-on-write. Do not keep the view
+    /// Returns all nodes, as they were at one moment. This is cheap, because the map is copy-on-write. Do not keep the view
     /// for long: while it exists, the next change has to copy the whole map.
     #[must_use]
     pub fn nodes(&self) -> Arc<BTreeMap<ZnodePath, NodeData>> {
@@ -117,25 +122,73 @@ impl Mirror {
         self.copy.lock().is_synced && self.client.state() == SessionState::Connected
     }
 
+    /// Waits until the copy includes all transactions up to `zxid`, also those that have changed none of its nodes. For a write of this
+    /// client, pass [`Client::last_seen`] after that write. For a write of a different client, pass the `mzxid` from its result.
+    ///
+    /// Sends no request if the copy is that recent already. While the client is disconnected, waits for the next connection. Cancel-safe.
+    ///
+    /// ```
+    /// # use quorate::recipes::Mirror;
+    /// # fn main() -> Result<(), Box<dyn std::error::Error>> { futures::executor::block_on(async {
+    /// # let ensemble = quorate::LocalEnsemble::start(1)?;
+    /// # let client = ensemble.client()?;
+    /// let (mirror, _) = Mirror::of_tree(&client, "/app").await?;
+    /// client.put("/app", "on").await?;
+    /// mirror.wait_for(client.last_seen()).await?;
+    /// assert!(mirror.get("/app").is_some_and(|node| node.bytes() == "on"));
+    /// # Ok(()) }) }
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// Returns the error that has frozen the copy, or `BadArguments` if `zxid` is later than all committed transactions.
+    pub async fn wait_for(&self, zxid: Zxid) -> Result<(), RecipeError> {
+        if self.copy.lock().zxid >= zxid {
+            return Ok(());
+        }
+        if self.client.last_seen() < zxid && self.client.sync().await? < zxid {
+            return Err(ClientError::from(ErrorCode::BadArguments).into());
+        }
+        self.catch_up(zxid).await
+    }
+
+    /// Waits until the copy includes `zxid`, which the client has seen, and all events that have arrived.
+    pub(super) async fn catch_up(&self, zxid: Zxid) -> Result<(), RecipeError> {
+        let (done, released) = oneshot::channel();
+        if self.waiters.unbounded_send(Waiter { zxid, done }).is_ok() && released.await.is_ok() {
+            return Ok(());
+        }
+        self.client.yield_after_failure().await;
+        let end = self.copy.lock().end.clone();
+        Err(end.unwrap_or(ClientError::Stopped).into())
+    }
+
+    /// Returns whether the copy includes all events that have arrived.
+    pub(super) fn has_caught_up(&self) -> bool {
+        self.copy.lock().has_caught_up()
+    }
+
     async fn with_levels(
         client: &Client,
         root: ZnodePath,
         levels: usize,
     ) -> Result<(Self, MirrorChanges), RecipeError> {
-        Self::open(client, FrozenWarning::new(client, "Mirror", &root), Scope::new(client, root, levels))
-            .await
+        Self::open(client, FrozenWarning::new(client, "Mirror", &root), root, levels).await
     }
 
-    /// Opens a mirror whose warning may name the recipe that contains it.
+    /// Opens a mirror of `root` and this many levels below it. Its warning may name the recipe that contains it.
     pub(super) async fn open(
         client: &Client,
         frozen: Arc<FrozenWarning>,
-        scope: Scope,
+        root: ZnodePath,
+        levels: usize,
     ) -> Result<(Self, MirrorChanges), RecipeError> {
-        let (updater, warning) = (Updater::start(scope).await?, Arc::clone(&frozen));
+        let (waiters, new_waiters) = mpsc::unbounded();
+        let updater = Updater::start(client, root, levels, new_waiters).await?;
         let copy = updater.copy();
+        let warning = Arc::clone(&frozen);
         let updating = client.in_background(async move { warning.fail(updater.run().await) });
-        let mirror = Self { client: client.clone(), copy, frozen, _updating: Arc::new(updating) };
+        let mirror = Self { client: client.clone(), copy, frozen, waiters, _updating: Arc::new(updating) };
         Ok((mirror.clone(), MirrorChanges { mirror, spin_guard: SpinGuard::default() }))
     }
 

@@ -5,8 +5,8 @@ use std::task::{Context, Poll, Waker};
 
 use parking_lot::MutexGuard;
 
-use crate::client::{ClientError, NodeData};
-use crate::types::ZnodePath;
+use crate::client::{ClientError, FoundNodes, NodeData, WatchBacklog};
+use crate::types::{ZnodePath, Zxid};
 
 /// A change of a [`Mirror`](super::Mirror). Changes of one node that were not reported yet are combined.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -25,20 +25,17 @@ pub enum MirrorChange {
 /// How many changes a stream keeps so that it can report nodes that came and went between two polls.
 const MAX_BATCH: usize = 1_000;
 
-/// The result of reading each path; `None` where no node exists.
-pub(super) type FoundNodes = BTreeMap<ZnodePath, Option<NodeData>>;
-
 /// The state that a mirror shares with its updater.
 #[derive(Debug, Default)]
 pub(super) struct MirrorCopy {
     pub(super) nodes: Arc<BTreeMap<ZnodePath, NodeData>>,
     pub(super) is_synced: bool,
-    /// Whether the updater has nothing to do until the next event arrives.
-    pub(super) is_idle: bool,
-    /// The last pass that the updater has started.
-    pub(super) started: Pass,
-    /// The last pass that found every node which its events named.
-    pub(super) completed: Pass,
+    /// The nodes include all changes up to this zxid.
+    pub(super) zxid: Zxid,
+    /// The events that the updater has not seen yet, while it has no other work.
+    pub(super) idle: Option<WatchBacklog>,
+    /// Why the updates have ended.
+    pub(super) end: Option<ClientError>,
     /// `None` without a stream of changes.
     pub(super) unreported: Option<Unreported>,
 }
@@ -52,23 +49,15 @@ pub(super) struct Unreported {
     /// The nodes that have changed since, as they were then.
     before: FoundNodes,
     pub(super) has_synced: bool,
-    pub(super) end: Option<ClientError>,
     reader: Option<Waker>,
-}
-
-/// The number of a pass, in which the updater handles all events that arrived before the pass started.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
-pub(super) struct Pass(u64);
-
-impl Pass {
-    pub(super) const fn next(self) -> Self {
-        Self(self.0 + 1)
-    }
 }
 
 impl MirrorCopy {
     /// Updates the copy with the nodes in `found`.
     pub(super) fn update(&mut self, found: FoundNodes) {
+        if found.is_empty() {
+            return;
+        }
         if let Some(unreported) = &mut self.unreported
             && found.iter().any(|(path, new)| new.is_none() && unreported.before.get(path) == Some(&None))
         {
@@ -94,9 +83,9 @@ impl MirrorCopy {
         }
     }
 
-    /// Returns whether the copy contains the events that were waiting for `pass`, even if more have arrived since.
-    pub(super) fn has_caught_up(&self, pass: Pass) -> bool {
-        self.is_idle || (self.is_synced && self.completed >= pass)
+    /// Returns whether the copy includes all events that have arrived.
+    pub(super) fn has_caught_up(&self) -> bool {
+        self.idle.as_ref().is_some_and(WatchBacklog::is_empty)
     }
 
     /// Unlocks the copy, and wakes its stream.
@@ -114,16 +103,16 @@ impl MirrorCopy {
         if let Some(change) = self.next_change() {
             return Poll::Ready(Some(Ok(change)));
         }
-        match &mut self.unreported {
-            Some(Unreported { end: None, reader, .. }) => {
-                *reader = Some(context.waker().clone());
+        match (&mut self.unreported, &self.end) {
+            (Some(unreported), None) => {
+                unreported.reader = Some(context.waker().clone());
                 Poll::Pending
             }
-            ended => Poll::Ready(ended.take().and_then(|unreported| unreported.end).map(Err)),
+            (unreported, end) => Poll::Ready(unreported.take().and(end.clone()).map(Err)),
         }
     }
 
-    pub(super) fn next_change(&mut self) -> Option<MirrorChange> {
+    fn next_change(&mut self) -> Option<MirrorChange> {
         let unreported = self.unreported.as_mut()?;
         if unreported.batch.is_empty() {
             unreported.batch = compare(std::mem::take(&mut unreported.before), &self.nodes);

@@ -1,34 +1,79 @@
-use std::collections::BTreeMap;
-use std::future::{Future, IntoFuture as _, poll_fn};
-use std::pin::pin;
+//! Moves the copy of a mirror from one state of the tree to a later one.
+//!
+//! A watch reports that nodes have changed. One query then returns all changed nodes as they are at one moment, and the copy takes them together.
+//!
+//! If they do not fit into one answer, the updater reads them in many requests, and sets them aside, because they may show different
+//! moments. They form one state if no node has changed meanwhile. Otherwise it tries the query again, now only for the changes during
+//! those reads. So the copy advances as long as the client reads faster than the writers change different nodes.
+
+use std::future::{IntoFuture as _, poll_fn};
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use futures::StreamExt as _;
+use futures::channel::{mpsc, oneshot};
 use parking_lot::Mutex;
 
-use crate::client::{Client, ClientError, NodeData, SessionState, SessionStates, WatchItem, WatchStream};
-use crate::types::{WatchEvent, WatchEventKind, ZnodePath};
+use crate::client::{
+    Changed, Client, ClientError, FoundNodes, NodeReader, SessionState, SessionStates, Update,
+};
+use crate::types::{Stat, ZnodePath, Zxid};
 
-use super::mirror_copy::{FoundNodes, MirrorCopy, Unreported};
+use super::mirror_copy::{MirrorCopy, Unreported};
+use super::mirror_events::LatestEvents;
 
 /// Keeps the copy of a [`Mirror`](super::Mirror) up to date.
 pub(super) struct Updater {
-    scope: Scope,
-    copy: Arc<Mutex<MirrorCopy>>,
+    client: Client,
+    root: ZnodePath,
+    /// How many levels below the root belong to the copy.
+    levels: usize,
+    reader: NodeReader,
     events: LatestEvents,
     states: SessionStates,
+    copy: Arc<Mutex<MirrorCopy>>,
+    /// The nodes that were read, but that do not form one state with the copy yet.
+    staged: FoundNodes,
+    new_waiters: mpsc::UnboundedReceiver<Waiter>,
+    waiters: Vec<Waiter>,
     /// Why the updates have failed.
     failure: Option<ClientError>,
 }
 
+/// A call that waits until the copy includes `zxid`. The client has already seen that zxid.
+#[derive(Debug)]
+pub(super) struct Waiter {
+    pub(super) zxid: Zxid,
+    pub(super) done: oneshot::Sender<()>,
+}
+
 impl Updater {
     /// Reads all nodes into a new copy, which then collects its changes.
-    pub(super) async fn start(scope: Scope) -> Result<Self, ClientError> {
-        let states = scope.client.states();
-        let (events, nodes) = scope.watch_and_read().await?;
-        let copy = Arc::new(Mutex::new(MirrorCopy { nodes: Arc::new(nodes), ..MirrorCopy::default() }));
-        let mut updater = Self { scope, copy, events, states, failure: None };
+    pub(super) async fn start(
+        client: &Client,
+        root: ZnodePath,
+        levels: usize,
+        new_waiters: mpsc::UnboundedReceiver<Waiter>,
+    ) -> Result<Self, ClientError> {
+        let client = client.without_timeout();
+        let states = client.states();
+        let mut reader = NodeReader::new(&client, &root, levels);
+        // The watch comes first, so no change is missed: the read sees it, or the watch reports it, or both.
+        let mut events = LatestEvents::watch(&client, &root, levels).await?;
+        let nodes = Arc::new(events.receive_during(reader.read_all()).await?);
+        let mut updater = Self {
+            client,
+            root,
+            levels,
+            reader,
+            events,
+            states,
+            copy: Arc::new(Mutex::new(MirrorCopy { nodes, ..MirrorCopy::default() })),
+            staged: FoundNodes::new(),
+            new_waiters,
+            waiters: Vec::new(),
+            failure: None,
+        };
         while !updater.is_synced() {
             updater.advance().await?;
         }
@@ -51,84 +96,110 @@ impl Updater {
 
     /// Performs the next step in updating the copy. If there is nothing to do, waits for events.
     async fn advance(&mut self) -> Result<(), ClientError> {
-        if self.events.has_gap {
+        poll_fn(|context| Poll::Ready(self.receive_waiters(context))).await;
+        self.release_waiters();
+        if self.events.has_gap() {
             self.set_synced(false);
-            let reading = self.scope.watch_and_read();
-            let (events, mut nodes) =
-                self.events.remove_deleted_during(&self.scope, &self.copy, &[], reading).await?;
-            self.events = events;
-            // The read may be older than a deletion that was applied meanwhile.
-            nodes.retain(|path, _| {
-                self.events.latest.get(path).is_none_or(|event| event.kind != WatchEventKind::Deleted)
-            });
-            let known = self.copy.lock().nodes.keys().cloned().collect();
-            self.update(known, nodes);
+            self.read_all().await?;
         } else if !self.is_synced() {
-            // Two round trips are needed after a reconnect. By the time `exists` is answered, the client has learned
-            // whether the watch could be resumed. If it could not, the client registers the watch again before sending
-            // `sync`. So any gap in the events is reported before `sync` returns.
-            let Self { scope, copy, events, .. } = self;
-            events
-                .remove_deleted_during(scope, copy, &[], scope.client.exists(&scope.root).into_future())
-                .await?;
-            events.remove_deleted_during(scope, copy, &[], scope.client.sync()).await?;
-            self.handle_events().await?;
-            if !self.events.has_gap {
+            self.events.receive_during(self.client.sync()).await?;
+            if self.catch_up().await? {
                 self.set_synced(true);
             }
-        } else if !self.events.latest.is_empty() {
-            self.handle_events().await?;
-        } else {
+        } else if self.events.is_empty() && self.staged.is_empty() && self.waiters.is_empty() {
             self.wait().await;
+        } else {
+            self.catch_up().await?;
         }
         Ok(())
     }
 
-    /// Makes one pass: updates the nodes that have events.
-    async fn handle_events(&mut self) -> Result<(), ClientError> {
-        let pass = self.copy.lock().started.next();
-        self.copy.lock().started = pass;
-        let (mut outdated, mut unread) = (Vec::new(), Vec::new());
-        for (path, event) in std::mem::take(&mut self.events.latest) {
-            let known = self.copy.lock().nodes.get(&path).map(|node| node.stat.mzxid);
-            match event.kind {
-                _ if !self.scope.includes(&path) => {}
-                WatchEventKind::Deleted => outdated.push(path),
-                // An earlier read has already found this change.
-                _ if known.is_some_and(|known| known >= event.zxid) => {}
-                _ => unread.push(path),
+    /// Starts again with a new watch, and stages all nodes.
+    async fn read_all(&mut self) -> Result<(), ClientError> {
+        self.staged.clear();
+        self.events = LatestEvents::watch(&self.client, &self.root, self.levels).await?;
+        let nodes = self.events.receive_during(self.reader.read_all()).await?;
+        self.staged = self.copy.lock().nodes.keys().map(|path| (path.clone(), None)).collect();
+        self.staged.extend(nodes.into_iter().map(|(path, node)| (path, Some(node))));
+        Ok(())
+    }
+
+    /// Makes one attempt to give the copy a state that includes all that the client has seen. Returns whether it has succeeded.
+    async fn catch_up(&mut self) -> Result<bool, ClientError> {
+        let seen = self.client.last_seen();
+        let zxid = match self.query_changed().await? {
+            Some(Update { nodes, zxid }) => {
+                self.staged.extend(nodes);
+                self.events.forget_through(zxid);
+                zxid
+            }
+            None if self.read_reported().await? => seen,
+            None => return Ok(false),
+        };
+        // After a gap, the client may be allowed to read other nodes than before.
+        if self.events.has_gap() {
+            return Ok(false);
+        }
+        let mut copy = self.copy.lock();
+        copy.update(std::mem::take(&mut self.staged));
+        copy.zxid = copy.zxid.max(zxid);
+        MirrorCopy::publish(copy);
+        Ok(true)
+    }
+
+    /// Asks for all changed nodes at once. Returns `None` if that is impossible, or if a plain read does the same.
+    async fn query_changed(&mut self) -> Result<Option<Update>, ClientError> {
+        let Some(since) = self.events.since().filter(|_| self.levels > 0) else { return Ok(None) };
+        match self.events.receive_during(self.reader.read_changed(since)).await? {
+            Changed::Nodes(update) => Ok(Some(update)),
+            // Serves only the rollout from 0.2.0. Plain reads give exact stats, so they have the first attempt.
+            Changed::Unsupported if !self.staged.is_empty() => {
+                let known = |path: &ZnodePath| last_read(&self.staged, &self.copy, path);
+                self.events.receive_during(self.reader.replay_changes(since, known)).await
+            }
+            Changed::Unsupported | Changed::TooMany => Ok(None),
+        }
+    }
+
+    /// Stages the nodes that have events. Returns whether they form one state with the copy.
+    async fn read_reported(&mut self) -> Result<bool, ClientError> {
+        let mut unread = Vec::new();
+        for (path, event) in self.events.take() {
+            if !event.is_deletion {
+                unread.push(path.clone());
+            }
+            self.staged.insert(path, None);
+        }
+        if unread.is_empty() {
+            // Any response arrives after the events of all earlier transactions, so none of those is incomplete.
+            self.events.receive_during(self.client.exists(&self.root).into_future()).await?;
+        } else {
+            let nodes = self.events.receive_during(self.reader.read_nodes(unread)).await?;
+            self.staged.extend(nodes.into_iter().map(|(path, node)| (path, Some(node))));
+            if self.levels == 0 {
+                return Ok(true);
             }
         }
-        let walk = self.scope.client.read_nodes(&self.scope.root, unread.clone());
-        let known: Vec<_> =
-            unread.iter().filter(|path| self.copy.lock().nodes.contains_key(*path)).cloned().collect();
-        let mut nodes = self.events.remove_deleted_during(&self.scope, &self.copy, &outdated, walk).await?;
-        // The read may be older than a deletion that was applied meanwhile.
-        for path in known.iter().filter(|path| !self.copy.lock().nodes.contains_key(*path)) {
-            nodes.remove(path);
-        }
-        outdated.extend_from_slice(&unread);
-        // If a node has vanished during the read, the next pass may still have to add the node that replaced it.
-        let is_complete = unread.iter().all(|path| nodes.contains_key(path));
-        self.update(outdated, nodes);
-        if is_complete {
-            self.copy.lock().completed = pass;
-        }
-        Ok(())
+        // The order matters: the watch may become complete just after its events were received.
+        let has_all_events = self.events.backlog().is_complete();
+        self.events.receive_during(std::future::ready(())).await;
+        self.events.forget_read(|path| Some(last_read(&self.staged, &self.copy, path)?.mzxid));
+        Ok(has_all_events && self.events.is_empty())
     }
 
-    /// Waits for an event or a change of the session's state.
+    /// Waits for an event, a waiter, or a change of the session's state.
     async fn wait(&mut self) {
         let mut is_connected = true;
         poll_fn(|context| {
-            let has_events = self.events.receive(context);
-            let state = self.states.poll_next_unpin(context);
-            let is_idle = state.is_pending() && !has_events;
-            self.copy.lock().is_idle = is_idle;
-            if let Poll::Ready(state) = state {
+            self.copy.lock().idle = None;
+            self.events.receive(context);
+            if let Poll::Ready(state) = self.states.poll_next_unpin(context) {
                 is_connected = state == Some(SessionState::Connected);
+            } else if !self.receive_waiters(context) && self.events.is_empty() {
+                self.copy.lock().idle = Some(self.events.backlog());
+                return Poll::Pending;
             }
-            if is_idle { Poll::Pending } else { Poll::Ready(()) }
+            Poll::Ready(())
         })
         .await;
         if !is_connected {
@@ -136,14 +207,25 @@ impl Updater {
         }
     }
 
-    /// Puts `nodes` into the copy, and removes the other `outdated` ones.
-    fn update(&mut self, outdated: Vec<ZnodePath>, nodes: BTreeMap<ZnodePath, NodeData>) {
-        let mut found: FoundNodes = outdated.into_iter().map(|path| (path, None)).collect();
-        found.extend(nodes.into_iter().map(|(path, node)| (path, Some(node))));
-        if !found.is_empty() {
-            let mut copy = self.copy.lock();
-            copy.update(found);
-            MirrorCopy::publish(copy);
+    /// Receives the new waiters, which also wait for the events that have arrived before them. Returns whether there were any.
+    fn receive_waiters(&mut self, context: &mut Context<'_>) -> bool {
+        let before = self.waiters.len();
+        while let Poll::Ready(Some(Waiter { zxid, done })) = self.new_waiters.poll_next_unpin(context) {
+            self.events.receive(context);
+            self.waiters.push(Waiter { zxid: zxid.max(self.events.newest()), done });
+        }
+        self.waiters.len() > before
+    }
+
+    /// Wakes the calls whose zxid the copy includes, and forgets those that were dropped.
+    fn release_waiters(&mut self) {
+        // New credentials cause a gap without a new zxid.
+        let included = (self.is_synced() && !self.events.has_gap()).then(|| self.copy.lock().zxid);
+        for waiter in
+            self.waiters.extract_if(.., |waiter| Some(waiter.zxid) <= included || waiter.done.is_canceled())
+        {
+            // The caller may have stopped waiting.
+            let _sent = waiter.done.send(());
         }
     }
 
@@ -164,118 +246,16 @@ impl Updater {
 impl Drop for Updater {
     /// The driver drops its tasks when the session ends.
     fn drop(&mut self) {
-        let error = self.failure.take().unwrap_or_else(|| self.scope.client.final_error());
-        if let Some(unreported) = &mut self.copy.lock().unreported {
-            unreported.end = Some(error);
-        }
+        let error = self.failure.take().unwrap_or_else(|| self.client.final_error());
+        self.copy.lock().end = Some(error);
         self.set_synced(false);
     }
 }
 
-/// The nodes that a mirror copies.
-pub(super) struct Scope {
-    client: Client,
-    root: ZnodePath,
-    /// How many levels below the root belong to the copy.
-    levels: usize,
-}
-
-impl Scope {
-    pub(super) fn new(client: &Client, root: ZnodePath, levels: usize) -> Self {
-        Self { client: client.without_timeout(), root, levels }
-    }
-
-    fn includes(&self, path: &ZnodePath) -> bool {
-        path.elements().skip(self.root.elements().count()).count() <= self.levels
-    }
-
-    /// Registers a watch and then reads all nodes. So no change is missed: the read sees it, or the watch reports it,
-    /// or both.
-    async fn watch_and_read(&self) -> Result<(LatestEvents, BTreeMap<ZnodePath, NodeData>), ClientError> {
-        let watch = self.client.watch(&self.root).for_cache();
-        let watch = if self.levels == 0 { watch } else { watch.recursive() }.await?;
-        let mut events =
-            LatestEvents { watch, states: self.client.states(), latest: BTreeMap::new(), has_gap: false };
-        let nodes = events.receive_during(self.client.read_tree(&self.root, self.levels)).await?;
-        Ok((events, nodes))
-    }
-}
-
-/// The watch events that have not been handled yet. Only the latest event of each node is kept, so events do not pile
-/// up during a slow read.
-struct LatestEvents {
-    watch: WatchStream,
-    /// Only wakes a read when the connection is lost.
-    states: SessionStates,
-    latest: BTreeMap<ZnodePath, WatchEvent>,
-    /// Whether events were lost, so that everything must be read again.
-    has_gap: bool,
-}
-
-impl LatestEvents {
-    /// Receives all events that have arrived. Returns whether there is something to handle.
-    fn receive(&mut self, context: &mut Context<'_>) -> bool {
-        while let Poll::Ready(item) = self.watch.poll_next_unpin(context) {
-            match item {
-                // The children have events of their own.
-                Some(WatchItem::Event(event)) if event.kind == WatchEventKind::ChildrenChanged => {}
-                Some(WatchItem::Event(event)) => drop(self.latest.insert(event.path.clone(), event)),
-                Some(WatchItem::Lost { .. }) => self.has_gap = true,
-                // The session has ended, or a server had too many watches to register this one again.
-                None => {
-                    self.has_gap = true;
-                    break;
-                }
-            }
-        }
-        self.has_gap || !self.latest.is_empty()
-    }
-
-    /// Like [`receive_during`](Self::receive_during). Without a connection `work` may take long, so the nodes that are `deleted`, or
-    /// that later events report as deleted, then leave the copy at once. Otherwise they leave it together with their replacements.
-    async fn remove_deleted_during<T>(
-        &mut self,
-        scope: &Scope,
-        copy: &Mutex<MirrorCopy>,
-        deleted: &[ZnodePath],
-        work: impl Future<Output = T>,
-    ) -> T {
-        let mut work = pin!(work);
-        poll_fn(|context| {
-            let done = work.as_mut().poll(context);
-            self.receive(context);
-            while let Poll::Ready(Some(_)) = self.states.poll_next_unpin(context) {}
-            if done.is_pending() && scope.client.state() != SessionState::Connected {
-                let later = self
-                    .latest
-                    .values()
-                    .filter(|event| event.kind == WatchEventKind::Deleted)
-                    .map(|event| &event.path);
-                let mut copy = copy.lock();
-                let gone: FoundNodes = deleted
-                    .iter()
-                    .chain(later)
-                    .filter(|path| copy.nodes.contains_key(*path))
-                    .map(|path| (path.clone(), None))
-                    .collect();
-                if !gone.is_empty() {
-                    copy.update(gone);
-                    MirrorCopy::publish(copy);
-                }
-            }
-            done
-        })
-        .await
-    }
-
-    /// Awaits `work`, and meanwhile receives all events that arrive.
-    async fn receive_during<T>(&mut self, work: impl Future<Output = T>) -> T {
-        let mut work = pin!(work);
-        poll_fn(|context| {
-            let done = work.as_mut().poll(context);
-            self.receive(context);
-            done
-        })
-        .await
+/// Returns the stat of a node as it was last read.
+fn last_read(staged: &FoundNodes, copy: &Mutex<MirrorCopy>, path: &ZnodePath) -> Option<Stat> {
+    match staged.get(path) {
+        Some(node) => node.as_ref().map(|node| node.stat),
+        None => copy.lock().nodes.get(path).map(|node| node.stat),
     }
 }

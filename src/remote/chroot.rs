@@ -30,9 +30,10 @@ impl Chroot {
             Request::Write { write, .. } => self.enter_write(write),
             Request::ConditionalWrite(conditional) => self.enter_write(&mut conditional.write),
             Request::Read { read, .. } => self.enter_read(read),
-            Request::Query(Query::Entries { path, .. } | Query::Changes { path, .. }, _) => {
-                self.enter_path(path)
-            }
+            Request::Query(
+                Query::Entries { path, .. } | Query::Changes { path, .. } | Query::ChangedNodes { path, .. },
+                _,
+            ) => self.enter_path(path),
             Request::Watch(watch) => match watch {
                 WatchRequest::Add { path, .. } | WatchRequest::Resume { path, .. } => self.enter_path(path),
                 WatchRequest::Remove { path, .. } | WatchRequest::Check { path, .. } => {
@@ -62,6 +63,9 @@ impl Chroot {
                 Ok(Answer::Found(found)) => self.leave_found(found),
                 Ok(Answer::Changes(page)) => {
                     page.changes.iter_mut().for_each(|change| self.leave_path(&mut change.path));
+                }
+                Ok(Answer::ChangedNodes(nodes)) => {
+                    nodes.iter_mut().for_each(|(path, _)| self.leave_path(path))
                 }
                 Ok(Answer::Resumed { missed }) => missed.iter_mut().for_each(|event| self.leave_event(event)),
                 _ => {}

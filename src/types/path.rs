@@ -132,6 +132,11 @@ impl ZnodePath {
         self.0.split('/').filter(|element| !element.is_empty())
     }
 
+    /// Returns how many levels this path is below `ancestor`.
+    pub(crate) fn levels_below(&self, ancestor: &Self) -> usize {
+        self.elements().skip(ancestor.elements().count()).count()
+    }
+
     /// Returns whether this path is `ancestor` or a descendant of it.
     #[must_use]
     pub fn is_within(&self, ancestor: &str) -> bool {

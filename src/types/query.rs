@@ -1,11 +1,11 @@
-//! Reads whose results have many nodes with their data, and therefore come in pages.
+//! Reads whose results have many nodes with their data.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::{RequestPath, Stat, ZnodePath, Zxid};
 
-/// A read whose answer is a page, or comes from a machine. In a page, nodes that the client may not read are left out.
+/// A read of many nodes with their data, or a query for a machine. Nodes that the client may not read are left out.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Query {
@@ -33,6 +33,19 @@ pub enum Query {
         /// The query as MessagePack.
         query: Bytes,
     },
+    /// The current state of each node that was created, written or deleted after a zxid. The answer shows one moment, so it has no pages:
+    /// it is refused with `TooExpensive` if it would exceed `max_len` or the limits of a multi-read. It is `Compacted` in the same cases as
+    /// [`Changes`](Self::Changes).
+    ChangedNodes {
+        /// The top of the subtree.
+        path: RequestPath,
+        /// How many levels below `path` are included.
+        levels: u32,
+        /// The answer has only nodes that changed after this zxid.
+        since: Zxid,
+        /// The largest size of the answer in bytes, without the data of its largest node.
+        max_len: u32,
+    },
 }
 
 impl Query {
@@ -42,11 +55,18 @@ impl Query {
     /// The number of nodes or changes at which a page ends.
     pub(crate) const PAGE_ITEMS: usize = 1_000;
 
+    /// The bytes that an answer needs for a node beside its path and data: mostly the stat.
+    pub(crate) const NODE_LEN: usize = 80;
+
     /// Returns the node that the query is about.
     #[must_use]
     pub const fn path(&self) -> &RequestPath {
-        let (Self::Entries { path, .. } | Self::Changes { path, .. } | Self::Machine { path, .. }) = self;
-        path
+        match self {
+            Self::Entries { path, .. }
+            | Self::Changes { path, .. }
+            | Self::Machine { path, .. }
+            | Self::ChangedNodes { path, .. } => path,
+        }
     }
 }
 

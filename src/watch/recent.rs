@@ -177,6 +177,10 @@ impl RecentChanges {
         }
         let from = self.changes.partition_point(|change| change.zxid <= since);
         Ok(self.changes.range(from..).filter_map(move |stored| {
+            // Comparing the stored bytes first saves building the paths of other subtrees.
+            if !self.bytes_of(stored).take(path.len()).eq(path.bytes()) {
+                return None;
+            }
             let changed = Some(self.path_of(stored)).filter(|changed| changed.is_within(path))?;
             Some(Change {
                 zxid: stored.zxid,
@@ -214,11 +218,14 @@ impl RecentChanges {
         self.forgotten += len as u64;
     }
 
+    fn bytes_of(&self, change: &StoredChange) -> impl Iterator<Item = u8> {
+        let start = usize::try_from(change.start - self.forgotten).unwrap_or(usize::MAX);
+        self.paths.range(start..start.saturating_add(change.len)).copied()
+    }
+
     #[expect(clippy::expect_used, reason = "a stored change always refers to the bytes of a valid path")]
     fn path_of(&self, change: &StoredChange) -> ZnodePath {
-        let start = usize::try_from(change.start - self.forgotten).unwrap_or(usize::MAX);
-        let text = self.paths.range(start..start.saturating_add(change.len)).copied().collect();
-        let text = String::from_utf8(text).expect("a stored path is valid UTF-8");
+        let text = String::from_utf8(self.bytes_of(change).collect()).expect("a stored path is valid UTF-8");
         ZnodePath::parse(text).expect("only valid paths are stored")
     }
 }

@@ -3,13 +3,16 @@
 //! The recent changes do not have the data that they wrote. The log entries in memory do, so a query for changes takes the data
 //! from there. That costs nothing as long as nobody asks.
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
 
 use crate::codec;
 use crate::machine::name_in;
+use crate::tree::Tree;
 use crate::types::{
-    Change, ChangeKind, ChangePage, ClientId, EntryKind, ErrorCode, NodeChange, Query, RequestPath,
-    Transaction, Txn, WatchMode, ZnodePath, Zxid,
+    Caller, Change, ChangeKind, ChangePage, ClientId, EntryKind, ErrorCode, NodeChange, Permissions, Query,
+    Read, ReadResult, RequestPath, Transaction, Txn, WatchMode, ZnodePath, Zxid,
 };
 use crate::watch::Compacted;
 
@@ -40,6 +43,16 @@ impl Clients {
                 *work += (self.recent.count_after(*since) + self.access.count_after(*since)) as u64;
                 let page = self.changes(core, id, &path, *since, work);
                 Ok(page.map_or_else(|Compacted { through }| Answer::Compacted { through }, Answer::Changes))
+            }
+            Query::ChangedNodes { path, levels, since, max_len } => {
+                let path = path.parse().map_err(|_| ErrorCode::BadArguments)?;
+                *work += (self.recent.count_after(*since) + self.access.count_after(*since)) as u64;
+                match self.changed_paths(id, &path, *levels as usize, *since) {
+                    Ok(paths) => {
+                        read_together(&core.state.tree, &client.caller, paths, *max_len as usize, work)
+                    }
+                    Err(Compacted { through }) => Ok(Answer::Compacted { through }),
+                }
             }
             Query::Machine { path, query } => {
                 let name = self.check_query(core, id, path, query)?;
@@ -75,6 +88,33 @@ impl Clients {
         Ok(name)
     }
 
+    /// Returns the changes of a subtree after `since`, unless the client may have missed some of them.
+    fn changes_within<'a>(
+        &'a self,
+        id: ClientId,
+        path: &'a ZnodePath,
+        since: Zxid,
+    ) -> Result<impl Iterator<Item = Change>, Compacted> {
+        match self.last_interruption(id, path, WatchMode::PersistentRecursive, since) {
+            Some(through) => Err(Compacted { through }),
+            None => self.recent.within(path.as_str(), since),
+        }
+    }
+
+    /// Returns the paths, up to `levels` below `root`, that a recursive watch of the client has reported after `since`.
+    fn changed_paths(
+        &self,
+        id: ClientId,
+        root: &ZnodePath,
+        levels: usize,
+        since: Zxid,
+    ) -> Result<BTreeSet<ZnodePath>, Compacted> {
+        let is_reported = |change: &Change| {
+            change.path.levels_below(root) <= levels && may_read(&self.table, id, &change.acl)
+        };
+        Ok(self.changes_within(id, root, since)?.filter(is_reported).map(|change| change.path).collect())
+    }
+
     fn changes(
         &self,
         core: &Core,
@@ -83,10 +123,7 @@ impl Clients {
         since: Zxid,
         work: &mut u64,
     ) -> Result<ChangePage, Compacted> {
-        if let Some(through) = self.last_interruption(id, path, WatchMode::PersistentRecursive, since) {
-            return Err(Compacted { through });
-        }
-        let mut rest = self.recent.within(path.as_str(), since)?.peekable();
+        let mut rest = self.changes_within(id, path, since)?.peekable();
         let (mut page, mut len, mut count) = (ChangePage::default(), 0, 0);
         while let Some(zxid) = rest.peek().map(|change| change.zxid) {
             if len >= Query::PAGE_LEN || count >= Query::PAGE_ITEMS {
@@ -120,6 +157,33 @@ impl Clients {
             *work += (size / DECODED_PER_VISIT) as u64;
         }
         Ok(ChangePage { through: core.state.applied, ..page })
+    }
+}
+
+/// Reads these nodes as one multi-read, if they fit into `max_len` bytes beside the data of the largest.
+fn read_together(
+    tree: &Tree,
+    caller: &Caller,
+    paths: BTreeSet<ZnodePath>,
+    max_len: usize,
+    work: &mut u64,
+) -> Result<Answer, ErrorCode> {
+    let (mut len, mut largest) = (0, 0);
+    for path in &paths {
+        let readable =
+            tree.lookup(path.as_str()).filter(|(_, acl)| acl.permits(Permissions::READ, &caller.identities));
+        let data_len = readable.map_or(0, |(stat, _)| stat.data_length.unsigned_abs() as usize);
+        *work += 1;
+        len += Query::NODE_LEN + path.as_str().len() + data_len;
+        largest = largest.max(data_len);
+        if len - largest > max_len {
+            return Err(ErrorCode::TooExpensive);
+        }
+    }
+    let reads = Read::Multi(paths.iter().map(|path| Read::Get { path: path.into() }).collect());
+    match tree.read_counting(caller, &reads, work) {
+        Ok(ReadResult::Multi(results)) => Ok(Answer::ChangedNodes(paths.into_iter().zip(results).collect())),
+        _ => Err(ErrorCode::TooExpensive),
     }
 }
 

@@ -1,6 +1,5 @@
 use std::time::Duration;
 
-use super::super::mirror_updater::Scope;
 use super::super::{Mirror, RecipeError};
 use super::{Shard, Shards};
 use crate::recipes::frozen::FrozenWarning;
@@ -46,8 +45,7 @@ impl Shards {
         self.prepare().await?;
         let path = self.node("owners")?;
         let frozen = FrozenWarning::new(&self.client, "Router", &self.path);
-        let (owners, _) =
-            Mirror::open(&self.client, frozen, Scope::new(&self.client, path.clone(), 1)).await?;
+        let (owners, _) = Mirror::open(&self.client, frozen, path.clone(), 1).await?;
         Ok(Router { shards: self.clone(), path, owners })
     }
 }

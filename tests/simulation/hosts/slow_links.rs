@@ -1,15 +1,16 @@
 //! A remote worker that reads much data, over a link that is slow or long.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures::channel::mpsc;
 use futures::future::{join, select, try_join_all};
 use futures::{FutureExt as _, StreamExt as _};
-use quorate::Client;
 use quorate::client::SubtreeItem;
 use quorate::peer::Limits;
 use quorate::recipes::{Lock, Mirror};
 use quorate::service::BoxError;
+use quorate::{Client, ExpectedVersion};
 use quorate_sim::{World, WorldConfig, check_with, net};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, split};
 use tokio::time::{Instant, sleep_until};
@@ -22,19 +23,25 @@ const MBIT: u32 = 125_000;
 struct Link {
     bytes_per_second: u32,
     one_way: Duration,
+    /// Whether the worker's greeting is changed, so that both sides use the protocol of 0.2.0.
+    has_old_protocol: bool,
 }
 
 impl Link {
     const fn of_mbit(mbit: u32) -> Self {
-        Self { bytes_per_second: mbit * MBIT, one_way: Duration::from_millis(1) }
+        Self { bytes_per_second: mbit * MBIT, one_way: Duration::from_millis(1), has_old_protocol: false }
     }
 
     /// Passes each connection on to the quorum.
     async fn relay(self) -> Result<(), BoxError> {
         let mut listener = net::listen(2181)?;
         while let Some(worker) = listener.next().await {
-            let (from_worker, to_worker) = split(worker?);
-            let (from_server, to_server) = split(net::connect("quorum:2181").await?);
+            let (mut from_worker, to_worker) = split(worker?);
+            let (from_server, mut to_server) = split(net::connect("quorum:2181").await?);
+            if self.has_old_protocol {
+                from_worker.read_exact(&mut [0; 12]).await?;
+                to_server.write_all(b"QRT-user\0\x03\0\x03").await?;
+            }
             let up = Box::pin(self.carry(from_worker, to_server));
             let down = Box::pin(self.carry(from_server, to_worker));
             tokio::spawn(select(up, down).map(drop));
@@ -145,4 +152,69 @@ fn request_that_is_refused_for_its_size_is_split() {
 fn fast_and_long_link_needs_few_round_trips() {
     let link = Link { one_way: Duration::from_millis(50), ..Link::of_mbit(1_000) };
     assert_reads(Reader::Mirror, &[(500, 100_000)], link, Duration::from_millis(1_600));
+}
+
+/// Asserts that a worker's mirror shows only whole transactions, and keeps advancing, while a writer never pauses. Each transaction writes
+/// its number to `hot` nodes of `len` bytes, and replaces a short-lived node.
+fn assert_follows(link: Link, hot: usize, len: usize) {
+    check_with(0..2, &WorldConfig { voters: 1, ..WorldConfig::default() }, async |world: World| {
+        let writer = world.client();
+        let write = move |writer: &Client, number: i32| {
+            let value = format!("{number:len$}");
+            let sets =
+                (0..hot).fold(writer.multi(), |multi, node| multi.put(format!("/app/hot-{node}"), &value));
+            let multi = sets.put(format!("/app/short-{number}"), "");
+            if number == 0 {
+                multi
+            } else {
+                multi.delete(format!("/app/short-{}", number - 1), ExpectedVersion::Any)
+            }
+        };
+        writer.create("/app", "").await.unwrap();
+        write(&writer, 0).await.unwrap();
+        world.spawn(async move {
+            for number in 1..i32::MAX {
+                write(&writer, number).await.unwrap();
+            }
+        });
+
+        let (ends, mut end) = mpsc::unbounded();
+        world.host("link", move |_| link.relay());
+        world.host("worker", move |_| {
+            let ends = ends.clone();
+            async move {
+                let client = Client::connect("link:2181").await?;
+                let (mirror, mut changes) = Mirror::of_children(&client, "/app").await?;
+                let mut numbers = BTreeSet::new();
+                while numbers.len() < 5 {
+                    changes.next().await.unwrap()?;
+                    let nodes = mirror.nodes();
+                    let first = &nodes["/app/hot-0"];
+                    let number: i32 = first.text()?.trim().parse()?;
+                    assert_eq!(nodes.len(), hot + 2);
+                    assert_eq!(nodes[format!("/app/short-{number}").as_str()].stat.czxid, first.stat.mzxid);
+                    for node in nodes.values().skip(1).take(hot) {
+                        assert_eq!((&node.data, node.stat.version), (&first.data, number));
+                    }
+                    numbers.insert(number);
+                }
+                ends.unbounded_send(())?;
+                Ok::<_, BoxError>(())
+            }
+        });
+        world.timeout(seconds(5), end.next()).await.expect("the mirror does not advance");
+    });
+}
+
+#[test]
+fn mirror_advances_in_whole_transactions_under_constant_writes() {
+    let link = Link { one_way: Duration::from_millis(20), ..Link::of_mbit(1_000) };
+    assert_follows(link, 2, 10);
+    assert_follows(link, 20, 2_000);
+    assert_follows(Link { has_old_protocol: true, ..link }, 2, 10);
+}
+
+#[test]
+fn mirror_advances_although_the_writes_exceed_its_link() {
+    assert_follows(Link::of_mbit(4), 2, 20_000);
 }

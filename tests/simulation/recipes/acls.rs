@@ -122,6 +122,19 @@ fn mirror_has_the_nodes_that_its_client_may_read_now() {
 }
 
 #[test]
+fn members_include_those_that_new_credentials_have_made_readable() {
+    check(SEEDS, async |world: World| {
+        let (owner, reader) = (client_of(&world, "ann").await, world.client());
+        owner.create("/group", "").await.unwrap();
+        owner.create("/group/ann", "").acl(Acl::creator_only()).await.unwrap();
+        let mut members = Group::new(&reader, "/group").unwrap().members();
+        assert!(members.current().await.unwrap().is_empty());
+        reader.add_auth("digest", "ann:secret").await.unwrap();
+        assert_eq!(members.current().await.unwrap().len(), 1);
+    });
+}
+
+#[test]
 fn only_watches_that_may_have_missed_events_report_a_gap() {
     check(SEEDS, async |world: World| {
         let (owner, reader) = (client_of(&world, "ann").await, world.client());

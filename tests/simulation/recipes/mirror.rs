@@ -7,7 +7,7 @@ use futures::FutureExt as _;
 use quorate::client::{Client, ClientError, ClientOptions, NodeData};
 use quorate::peer::Limits;
 use quorate::recipes::{Group, Mirror, MirrorChange, MirrorChanges, RecipeError};
-use quorate::{CreateMode, SeededRng, ZnodePath, Zxid};
+use quorate::{CreateMode, ErrorCode, SeededRng, ZnodePath, Zxid};
 use quorate_sim::{Process, World, WorldConfig};
 
 use super::support::{FEW_SEEDS, SEEDS, assert_nothing_left, check, check_with, dropped_after, options};
@@ -356,7 +356,7 @@ fn stream_reports_a_node_that_came_and_went_between_two_polls_up_to_a_limit() {
 }
 
 #[test]
-fn view_without_a_connection_lacks_the_members_whose_departure_had_arrived() {
+fn view_without_a_connection_has_the_changes_since_its_last_use() {
     check(FEW_SEEDS, async |world: World| {
         let (process, group) = (world.process(), Group::new(&world.client(), "/group").unwrap());
         let (client, leaving) = (process.client(), group.join(&"leaving").await.unwrap());
@@ -364,18 +364,59 @@ fn view_without_a_connection_lacks_the_members_whose_departure_had_arrived() {
         let mut members = Group::new(&client, "/group").unwrap().members();
         assert_eq!(members.current().await.unwrap().len(), 2);
 
-        // The view cannot read the newcomer any more, and that must not hold up the deletion.
         let _newcomer = group.join(&"newcomer").await.unwrap();
         leaving.release().await.unwrap();
-        client.sync().await.unwrap();
+        world.sleep(Duration::from_millis(200)).await;
         while_away(&process, &client, async {
             let listed =
                 members.current().await.unwrap().iter().map(|member| member.json::<String>().unwrap());
-            assert_eq!(listed.collect::<Vec<_>>(), ["staying"]);
+            assert_eq!(listed.collect::<Vec<_>>(), ["staying", "newcomer"]);
         })
         .await;
-        while members.current().await.unwrap().len() < 2 {
-            world.sleep(Duration::from_millis(100)).await;
+    });
+}
+
+#[test]
+fn wait_for_returns_once_the_copy_has_the_write() {
+    check(SEEDS, async |world: World| {
+        let (client, other) = (world.client(), world.client());
+        client.create("/app/a", "").with_parents().await.unwrap();
+        let (children, _) = Mirror::of_children(&client, "/app").await.unwrap();
+        let (node, _) = Mirror::of_node(&client, "/app/a").await.unwrap();
+        for (writer, value) in [(&client, "own"), (&other, "other")] {
+            for mirror in [&children, &node] {
+                writer.put("/app/a", value).await.unwrap();
+                mirror.wait_for(writer.last_seen()).await.unwrap();
+                assert_eq!(mirror.get("/app/a").unwrap().bytes(), value);
+                writer.delete("/app/a").await.unwrap();
+                mirror.wait_for(writer.last_seen()).await.unwrap();
+                assert_eq!(mirror.get("/app/a"), None);
+            }
         }
+    });
+}
+
+#[test]
+fn wait_for_a_write_that_the_copy_cannot_show_returns() {
+    check(SEEDS, async |world: World| {
+        let (process, writer) = (world.process(), world.client());
+        let client = process.client_with(options());
+        let (mirror, _) = Mirror::of_children(&client, "/app").await.unwrap();
+        for path in ["/elsewhere", "/app/too/deep"] {
+            writer.create(path, "").with_parents().await.unwrap();
+            mirror.wait_for(writer.last_seen()).await.unwrap();
+        }
+        let future = mirror.wait_for(Zxid::from_u64(u64::MAX)).await;
+        assert_eq!(future, Err(ClientError::from(ErrorCode::BadArguments).into()));
+
+        client.put("/elsewhere", "").await.unwrap();
+        process.cut_off();
+        let expiry = async {
+            process.expire_session().await;
+            process.reconnect();
+        };
+        let (waited, ()) = futures::join!(mirror.wait_for(client.last_seen()), expiry);
+        assert_eq!(waited, Err(ClientError::SessionExpired.into()));
+        assert_eq!(mirror.wait_for(client.last_seen()).await, waited);
     });
 }

@@ -104,6 +104,7 @@ points! {
     SubtreeRead = "a program reads all nodes of a subtree",
     SubtreeChanged = "a program reads a change of a subtree",
     SubtreeGap = "a program reads that changes of a subtree were missed",
+    MirrorViewed = "a program reads all nodes of a mirror",
     ReadLockShared = "two clients hold a lock to read",
     WriteLockDowngraded = "a writer becomes a reader",
     PermitsShared = "two clients hold permits of a semaphore",

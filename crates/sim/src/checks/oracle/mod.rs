@@ -20,11 +20,11 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-use quorate::client::{SubtreeItem, WatchItem};
+use quorate::client::{NodeData, SubtreeItem, WatchItem};
 use quorate::peer::{Answer, Input, Limits, Output, ReadLevel, Reply, Request, Status, WatchRequest};
 use quorate::types::{
     Caller, ClientId, Condition, Conditions, ErrorCode, Query, ReadResult, ServerId, SessionId, Time,
-    WatchEvent, Write, Zxid,
+    WatchEvent, Write, ZnodePath, Zxid,
 };
 
 use crate::Failure;
@@ -138,6 +138,16 @@ impl Oracle {
         seen: Zxid,
     ) -> Result<(), String> {
         subtree.check(item, seen, &self.state.lock().reference)
+    }
+
+    /// Checks the next view of a mirror, which must show a moment in this range of zxids.
+    pub(crate) fn mirror_view(
+        &self,
+        mirror: &mut SubtreeItems,
+        view: &BTreeMap<ZnodePath, NodeData>,
+        range: (Zxid, Zxid),
+    ) -> Result<(), String> {
+        mirror.check_view(view, range, &self.state.lock().reference)
     }
 
     /// Returns whether a subtree still owes an item up to `end`.

@@ -2,16 +2,17 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
-use quorate::client::SubtreeItem;
+use quorate::client::{NodeData, SubtreeItem};
 use quorate::types::{
-    Caller, Change, ChangeKind, Identity, NodeChange, Permissions, Read, ReadResult, SessionId, ZnodePath,
-    Zxid,
+    Caller, Change, ChangeKind, Identity, NodeChange, Permissions, Read, ReadResult, SessionId, Stat,
+    ZnodePath, Zxid,
 };
 
 use crate::checks::oracle::reference::{ReferenceHistory, just_before};
 
 /// Checks the items that a program reads from one subtree, across reconnects. The nodes are those of one moment, and all
-/// later changes follow in order, until the stream reports a gap. The client's identities must not change meanwhile.
+/// later changes follow in order, until the stream reports a gap. Or it checks the views of one mirror. The client's identities must not
+/// change meanwhile.
 pub(crate) struct SubtreeItems {
     root: ZnodePath,
     caller: Caller,
@@ -77,6 +78,39 @@ impl SubtreeItems {
                 self.root
             ));
         }
+        Ok(())
+    }
+
+    /// Checks the next view of a mirror: it shows one moment up to `seen`, which is neither before the last view nor before `earliest`.
+    ///
+    /// # Errors
+    ///
+    /// Returns a description of the violation.
+    pub(super) fn check_view(
+        &mut self,
+        view: &BTreeMap<ZnodePath, NodeData>,
+        (earliest, seen): (Zxid, Zxid),
+        history: &ReferenceHistory,
+    ) -> Result<(), String> {
+        let earliest = self.earliest.max(earliest);
+        let nodes = view.iter().map(|(path, node)| (path.clone(), (node.bytes(), node.stat.mzxid))).collect();
+        // The fields about the children and the ACL may be out of date.
+        let own = |stat: Stat| (stat.czxid, stat.ctime, stat.mtime, stat.version, stat.ephemeral_owner);
+        let has_stats = |zxid| {
+            view.iter().all(|(path, node)| {
+                history.lookup(path.as_str(), zxid).map(|(stat, _)| own(stat)) == Some(own(node.stat))
+            })
+        };
+        let later = history.between(earliest, seen).iter().map(|entry| entry.zxid);
+        let mut moments = [earliest].into_iter().chain(later);
+        self.earliest = moments
+            .find(|zxid| self.shows_moment(&nodes, *zxid, history) && has_stats(*zxid))
+            .ok_or_else(|| {
+                format!(
+                    "the mirror of {} shows {view:?}, which the tree never had from {earliest} to {seen}",
+                    self.root
+                )
+            })?;
         Ok(())
     }
 
@@ -158,6 +192,8 @@ fn changes_again(change: &Change, history: &ReferenceHistory) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use quorate::recipes::Mirror;
+
     use super::*;
     use crate::{World, check};
 
@@ -195,6 +231,32 @@ mod tests {
             assert_eq!(verdict(before_child, &[&nodes, second]), None);
             assert_eq!(verdict(before_child, &[&nodes, first, first]), None);
             assert_eq!(verdict(before_child, &[&nodes, &SubtreeItem::Changed(other_data)]), None);
+        });
+    }
+
+    #[test]
+    fn view_with_half_of_a_transaction_or_of_an_earlier_moment_is_found() {
+        check(0..1, async |world: World| {
+            let client = world.client();
+            let (mirror, _) = Mirror::of_tree(&client, "/a").await.unwrap();
+            let mut views = Vec::new();
+            for data in ["1", "2"] {
+                client.multi().put("/a", data).put("/a/b", data).await.unwrap();
+                mirror.wait_for(client.last_seen()).await.unwrap();
+                views.push(mirror.nodes());
+            }
+            let (oracle, end) = (&world.inner().oracle, client.last_seen());
+            let passes = |earliest, views: &[&BTreeMap<_, _>]| {
+                let mut check = SubtreeItems::new("/a".parse().unwrap(), Vec::new(), Zxid::ZERO);
+                views.iter().all(|view| oracle.mirror_view(&mut check, view, (earliest, end)).is_ok())
+            };
+            let (first, second) = (&*views[0], &*views[1]);
+            let mut half = first.clone();
+            half.extend(second.clone().pop_last());
+            assert!(passes(Zxid::ZERO, &[first, second]));
+            assert!(!passes(Zxid::ZERO, &[&half]));
+            assert!(!passes(Zxid::ZERO, &[second, first]));
+            assert!(!passes(end, &[first]));
         });
     }
 }

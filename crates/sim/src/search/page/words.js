@@ -116,6 +116,7 @@ const INVARIANTS = {
   ServedOrKept: 'A write that was acknowledged and is on a disk must be served, or kept in a place that a message names.',
   StreamItems: 'A watch stream must yield each change once and in order, or report that changes were lost.',
   SubtreeItems: 'A subtree must yield the nodes of one moment, and then each change once and in order, or report a gap.',
+  MirrorViews: 'A mirror must show only states that the tree has had, in their order.',
   ReadInOrder: 'A read must overtake neither a write of its client nor a watch event.',
   ConditionsHold: 'A write must be refused if one of its conditions fails, and not for a condition that holds.',
   KnownImageHasNoVote: 'A leader must not count a server that it knows to run from an older image.',

@@ -32,6 +32,7 @@ use direct_reads::SharedNode;
 /// * A linearizable read is at least as recent as everything that any client has seen before.
 /// * A direct read overtakes neither a write of its client nor a watch event.
 /// * A watch stream and a subtree yield each change once and in order.
+/// * A mirror shows only states that the tree has had.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Workload {

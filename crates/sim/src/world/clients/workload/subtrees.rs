@@ -4,7 +4,8 @@ use std::pin::pin;
 
 use futures::future::{Either, select};
 
-use quorate::client::{Client, ClientError, SubtreeItem};
+use quorate::client::{Client, ClientError, Multi, SubtreeItem};
+use quorate::recipes::{Mirror, RecipeError};
 use quorate::types::{ZnodePath, Zxid};
 
 use super::{Worker, ignore_refusal};
@@ -29,11 +30,15 @@ impl Worker {
         Ok(())
     }
 
-    /// Follows a subtree for a while, and changes it meanwhile.
+    /// Follows a subtree for a while, as a stream or with a mirror, and changes it meanwhile.
     pub(super) async fn follow_subtree(&mut self, client: &Client) -> Result<(), ClientError> {
         // The whole tree can be large, and the servers compute parts of it.
         let Some(root) = self.path().parse().ok().filter(|root| root.as_str() != "/") else { return Ok(()) };
-        ignore_refusal(self.read_subtree(client, &root).await)?;
+        if self.rng.chance(1, 2) {
+            ignore_refusal(self.read_subtree(client, &root).await)?;
+        } else if let Err(RecipeError::Client(error)) = self.read_mirror(client, &root).await {
+            ignore_refusal::<()>(Err(error))?;
+        }
         // A request of the dropped stream may be unanswered. The oracle must know which identities it has.
         ignore_refusal(client.sync().await)
     }
@@ -60,6 +65,43 @@ impl Worker {
         while self.oracle.is_subtree_behind(&check, end) {
             let Some(item) = subtree.next().await else { break };
             self.check_item(&mut check, &item?, client.last_seen());
+        }
+        Ok(())
+    }
+
+    /// Checks the view of a mirror after each change that it reports, and after waiting for the client's own writes.
+    async fn read_mirror(&mut self, client: &Client, root: &ZnodePath) -> Result<(), RecipeError> {
+        let mut check = SubtreeItems::new(root.clone(), client.who_am_i().await?, client.last_seen());
+        let (mirror, mut changes) = Mirror::of_tree(client, root).await?;
+        for _ in 0..self.rng.below(6) {
+            let mut views = Vec::new();
+            let reading = async {
+                while let Some(change) = changes.next().await {
+                    change?;
+                    views.push((mirror.nodes(), (Zxid::ZERO, client.last_seen())));
+                }
+                Ok::<_, RecipeError>(())
+            };
+            let writing = async {
+                let pair =
+                    |multi: Multi, name| multi.put(format!("{root}/{name}"), client.last_seen().to_string());
+                ignore_refusal(["a", "b"].into_iter().fold(client.multi(), pair).await)?;
+                self.change_subtree(client, root).await?;
+                let written = client.last_seen();
+                mirror.wait_for(written).await?;
+                Ok::<_, RecipeError>(written)
+            };
+            let written = match select(pin!(reading), pin!(writing)).await {
+                Either::Left((ended, _)) => return ended,
+                Either::Right((written, _)) => written?,
+            };
+            views.push((mirror.nodes(), (written, client.last_seen())));
+            for (view, range) in views {
+                self.sometimes(CoveragePoint::MirrorViewed);
+                if let Err(what) = self.oracle.mirror_view(&mut check, &view, range) {
+                    self.violated("MirrorViews", what);
+                }
+            }
         }
         Ok(())
     }
