@@ -64,7 +64,8 @@ pub struct Subtree {
 pub enum SubtreeItem {
     /// All nodes, as they were at one moment. This is the first item, and the one after each gap.
     Nodes(BTreeMap<ZnodePath, Value>),
-    /// The next change. Changes come in the order of their transactions, and none is combined with another.
+    /// The next change. Changes come in the order of their transactions, and none is combined with another. The last one of each
+    /// transaction is [marked](NodeChange::ends_transaction).
     Changed(NodeChange),
     /// Changes were missed: the reader or the connection fell further behind than the servers
     /// [remember](crate::peer::Limits::remembered_changes), or the client may read other nodes than before.
@@ -178,7 +179,7 @@ impl Follower {
         let found = walk.finish().await?.into_iter();
         let mut nodes: BTreeMap<_, _> =
             found.map(|(path, node)| (path, Value { data: node.bytes(), zxid: node.stat.mzxid })).collect();
-        for NodeChange { zxid, path, data } in follower.changes.drain(..) {
+        for NodeChange { zxid, path, data, .. } in follower.changes.drain(..) {
             match data {
                 Some(data) => nodes.insert(path, Value { data, zxid }),
                 None => nodes.remove(&path),

@@ -1,7 +1,7 @@
 //! Reads whose results have many nodes with their data.
 
 use bytes::Bytes;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize};
 
 use super::{RequestPath, Stat, ZnodePath, Zxid};
 
@@ -104,6 +104,10 @@ pub struct NodeChange {
     /// The data after the change, or `None` if the node was deleted. A node without data has empty data here.
     #[serde(deserialize_with = "super::shared::optional_bytes")]
     pub data: Option<Bytes>,
+    /// Whether this is the last change of its transaction that the reader gets. A copy that applies the changes shows a state that the tree has
+    /// had only after such a change.
+    #[serde(skip)]
+    pub ends_transaction: bool,
 }
 
 /// The changes of whole transactions, in order.
@@ -111,7 +115,19 @@ pub struct NodeChange {
 #[non_exhaustive]
 pub struct ChangePage {
     /// The changes.
+    #[serde(deserialize_with = "whole_transactions")]
     pub changes: Vec<NodeChange>,
     /// The page has all changes up to this zxid.
     pub through: Zxid,
+}
+
+/// Decodes the changes of a page. The ends of its transactions are not sent, because the zxids show them.
+fn whole_transactions<'de, D: Deserializer<'de>>(input: D) -> Result<Vec<NodeChange>, D::Error> {
+    let mut changes = Vec::<NodeChange>::deserialize(input)?;
+    for transaction in changes.chunk_by_mut(|one, next| one.zxid == next.zxid) {
+        if let Some(last) = transaction.last_mut() {
+            last.ends_transaction = true;
+        }
+    }
+    Ok(changes)
 }

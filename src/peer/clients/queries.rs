@@ -150,8 +150,11 @@ impl Clients {
                 };
                 (len, count) = (len + path.as_str().len(), count + 1);
                 if may_read(&self.table, id, &acl) {
-                    page.changes.push(NodeChange { zxid, path, data });
+                    page.changes.push(NodeChange { zxid, path, data, ends_transaction: false });
                 }
+            }
+            if let Some(last) = page.changes.last_mut() {
+                last.ends_transaction = true;
             }
             (page.through, len) = (zxid, len + size);
             *work += (size / DECODED_PER_VISIT) as u64;

@@ -162,11 +162,12 @@ impl SubtreeItems {
             data => *data == history.data(due.path.as_str(), due.zxid).map(|(data, _)| data),
         };
         let read = [position.read.as_slice(), &[index]].concat();
-        let next = match read.len() == changes.len() {
+        let is_last = read.len() == changes.len();
+        let next = match is_last {
             true => Position { after: due.zxid, read: Vec::new() },
             false => Position { after: position.after, read },
         };
-        is_right.then_some(next)
+        (is_right && shown.ends_transaction == is_last).then_some(next)
     }
 
     /// Returns the changes of the subtree that the client may read, after `after` and up to `upto`.
@@ -226,6 +227,9 @@ mod tests {
             without_child.pop_last();
             let SubtreeItem::Changed(mut other_data) = first.clone() else { panic!("{first:?}") };
             other_data.data = Some(Bytes::new());
+            let SubtreeItem::Changed(mut unmarked) = first.clone() else { panic!("{first:?}") };
+            unmarked.ends_transaction = false;
+            assert_eq!(verdict(before_child, &[&nodes, &SubtreeItem::Changed(unmarked)]), None);
             assert_eq!(verdict(end, &[&nodes]), None);
             assert_eq!(verdict(end, &[&SubtreeItem::Nodes(without_child)]), None);
             assert_eq!(verdict(before_child, &[&nodes, second]), None);
