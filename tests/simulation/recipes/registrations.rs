@@ -47,6 +47,27 @@ fn registration_has_its_newest_data_after_its_session_was_lost() {
 }
 
 #[test]
+fn token_grows_with_each_new_session_and_each_successor_but_not_with_the_data() {
+    check(SEEDS, async |world: World| {
+        let (process, client) = (world.process(), world.client());
+        let (old, old_driver) = register(&process, "1");
+        let first = old.token().await.unwrap();
+        old.set("2").await.unwrap();
+        assert_eq!(old.token().await, Ok(first));
+        process.expire_session().await;
+        process.reconnect();
+        let second = old.token().await.unwrap();
+
+        let (new, _driver) = register(&world.process(), "3");
+        let third = new.token().await.unwrap();
+        assert!(first < second && second < third, "{first} {second} {third}");
+        assert_eq!(client.get(PATH).linearizable().await.unwrap().stat.czxid, third);
+        assert!(matches!(old_driver.await.unwrap(), Err(RecipeError::Taken(_))));
+        assert_eq!(old.token().await, Err(RecipeError::Ended));
+    });
+}
+
+#[test]
 fn registration_ends_with_the_reason_if_no_client_can_be_opened() {
     check(SEEDS, async |world: World| {
         let (process, client) = (world.process(), world.client());
