@@ -7,7 +7,7 @@ use std::process::ExitCode;
 use bytes::Bytes;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use quorate::client::ClientError;
-use quorate::types::Write;
+use quorate::types::{Condition, Write, WriteResult};
 use quorate::{Client, CreateMode, ErrorCode};
 use thiserror::Error;
 
@@ -150,18 +150,23 @@ async fn store(client: &Client, line: &Line) -> Result<Stored, String> {
         acl: acl.clone(),
         mode: CreateMode::PERSISTENT,
     };
-    match client.write(create).await {
-        Ok(_) => Ok(Stored::Created),
+    let written = match data {
+        // Unlike a set, this stores nothing in a node that the servers will delete.
+        Some(_) => client.multi().write(create).with_condition(Condition::OrReplace).await,
+        None => client.multi().write(create).await,
+    };
+    match written {
+        Ok(results) if matches!(results[..], [WriteResult::Created { .. }]) => return Ok(Stored::Created),
+        Ok(_) => {}
         Err(error) if error.is(ErrorCode::NodeExists) => {
-            // Unlike a set, a put stores nothing in a node that the servers will delete.
-            let replaced = match &data {
-                Some(data) => client.put(path, data).await,
-                None => client.set(path, []).without_data().await,
-            };
-            replaced.map_err(to_error)?;
-            client.set_acl(path, acl).await.map_err(to_error)?;
-            Ok(Stored::Replaced)
+            client.set(path, []).without_data().await.map_err(to_error)?;
         }
-        Err(error) => Err(to_error(error)),
+        // The index of the operation means nothing to the user.
+        Err(ClientError::Refused(refusal)) => return Err(to_error(refusal.code.into())),
+        Err(error) => return Err(to_error(error)),
     }
+    if !client.acl(path).await.is_ok_and(|(present, _)| present == acl) {
+        client.set_acl(path, acl).await.map_err(to_error)?;
+    }
+    Ok(Stored::Replaced)
 }

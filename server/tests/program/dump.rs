@@ -98,6 +98,11 @@ async fn dumped_tree_is_loaded_into_another_server() {
     assert!(loaded.status.success(), "{loaded:?}");
     assert_eq!(run(&other, &["dump"]).await.stdout, tree.stdout);
 
+    let reader = quorate::Client::connect(&format!("127.0.0.1:{}", other.client)).await.unwrap();
+    assert!(run(&other, &["load", file.to_str().unwrap()]).await.status.success());
+    let stat = reader.get("/c").linearizable().await.unwrap().stat;
+    assert_eq!((stat.version, stat.aversion), (1, 0), "an unchanged ACL is not written");
+
     fs::write(&file, "{\"path\":\"/new\"}\n{\"path\":\"/missing/child\"}\n").unwrap();
     let refused = run(&other, &["load", file.to_str().unwrap()]).await;
     let message = String::from_utf8(refused.stderr).unwrap();
