@@ -5,7 +5,7 @@
 //! and a command of a machine for the answer to a query.
 
 use std::collections::btree_map::Entry;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use super::super::callers::Caller;
 use super::super::parts::Part;
@@ -13,33 +13,53 @@ use crate::peer::Request;
 use crate::types::RequestPath;
 
 #[derive(Debug, Default)]
-pub(super) struct ReadsByCaller(BTreeMap<Caller, OpenReads>);
+pub(super) struct ReadsByCaller {
+    indexed: BTreeMap<Caller, OpenReads>,
+    /// What the latest reads cover, with their tags, in the order of sending. Most are answered before a write needs the index.
+    recent: VecDeque<(u64, Caller, Part)>,
+}
 
 impl ReadsByCaller {
     pub(super) fn sent(&mut self, caller: Caller, tag: u64, request: &Request) {
-        if request.as_write().is_none() {
-            self.0.entry(caller).or_default().sent(tag, request);
-        }
+        Part::each_read(request, &mut |part| self.recent.push_back((tag, caller, part)));
     }
 
     pub(super) fn answered(&mut self, caller: Option<Caller>, tag: u64, request: Option<&Request>) {
-        let Some(Entry::Occupied(mut reads)) = caller.map(|caller| self.0.entry(caller)) else { return };
+        if request.is_some_and(|request| request.as_write().is_some()) {
+            return;
+        }
+        let unindexed = self.recent.iter().take_while(|(read, ..)| *read == tag).count();
+        if unindexed > 0 {
+            self.recent.drain(..unindexed);
+            return;
+        }
+        self.update_index();
+        let Some(Entry::Occupied(mut reads)) = caller.map(|caller| self.indexed.entry(caller)) else {
+            return;
+        };
         reads.get_mut().answered(tag, request);
         if reads.get().is_empty() {
             reads.remove();
         }
     }
 
+    /// Adds the latest reads to those that the following methods return.
+    pub(super) fn update_index(&mut self) {
+        for (tag, caller, part) in self.recent.drain(..) {
+            self.indexed.entry(caller).or_default().sent(tag, part);
+        }
+    }
+
     pub(super) fn of(&self, caller: Option<Caller>) -> Option<&OpenReads> {
-        self.0.get(&caller?)
+        self.indexed.get(&caller?)
     }
 
     pub(super) fn of_task(&self, caller: Caller) -> impl Iterator<Item = &OpenReads> {
-        self.0.range(caller.whole_task()).map(|(_, reads)| reads)
+        self.indexed.range(caller.whole_task()).map(|(_, reads)| reads)
     }
 
     pub(super) fn all(&self) -> impl Iterator<Item = &OpenReads> {
-        self.0.values()
+        self.indexed.values()
     }
 }
 
@@ -53,11 +73,11 @@ pub(super) struct OpenReads {
 }
 
 impl OpenReads {
-    fn sent(&mut self, tag: u64, request: &Request) {
-        Part::each_read(request, &mut |part| match part {
+    fn sent(&mut self, tag: u64, part: Part) {
+        match part {
             Part::Node(path) | Part::Child(path) => drop(self.nodes.insert((path, tag))),
             Part::Subtree(path) => self.subtrees.entry(tag).or_default().push(path),
-        });
+        }
     }
 
     /// The request of a persistent watch is not kept, and reads only a subtree.
@@ -122,8 +142,9 @@ mod tests {
     fn waits(requests: &str) -> bool {
         let (read, write) = requests.split_once(", ").unwrap();
         let (read, write, mut open) = (request(read), request(write), OpenReads::default());
-        open.sent(1, &read);
-        open.sent(2, &read);
+        for tag in [1, 2] {
+            Part::each_read(&read, &mut |part| open.sent(tag, part));
+        }
         open.answered(1, Some(&read));
         assert!(!open.is_changed_by(0, &write), "{requests}");
         let waits = open.is_changed_by(3, &write);
