@@ -16,7 +16,7 @@ use tokio::sync::{mpsc, watch};
 use tokio::time::sleep;
 
 use crate::data::{MACHINE, Map, SERVICE, SMALL};
-use crate::messages::{Feature, Load};
+use crate::messages::{Feature, Load, Tasks};
 
 pub struct Caller {
     pub client: Client,
@@ -176,6 +176,29 @@ impl Caller {
             Feature::OpenMirror => {
                 repeat!(ensure!(Mirror::of_children(client, shared).await?.0.nodes().len() >= size))
             }
+            Feature::FollowMirror => {
+                let node = format!("{shared}/caller-{number}");
+                let (mirror, mut changes) = Mirror::of_children(client, shared).await?;
+                repeat!({
+                    let written = client.put(&node, SMALL).await?;
+                    while mirror.get(&node).is_none_or(|node| node.stat.mzxid < written.mzxid) {
+                        changes.next().await.context("the changes have ended")??;
+                    }
+                });
+            }
+            Feature::MirrorBurst => {
+                let nodes: Vec<_> = (0..size).map(|index| format!("{own}/{index}")).collect();
+                let last = nodes.last().context("a burst needs nodes")?;
+                write_all(client, &nodes, "0").await?;
+                let (mirror, mut changes) = Mirror::of_children(client, own).await?;
+                repeat!({
+                    let data = format!("{:100}", self.calls);
+                    write_all(client, &nodes, &data).await?;
+                    while mirror.get(last).is_none_or(|node| node.bytes() != data) {
+                        changes.next().await.context("the changes have ended")??;
+                    }
+                });
+            }
             Feature::Config => {
                 client.set(own, "0").await?;
                 let (config, mut changes) = Config::open(client, own, 0).await?;
@@ -202,6 +225,7 @@ impl Caller {
                 repeat!(instances.round_robin().await?.context("there is no instance")?);
             }
             Feature::Route => {
+                ensure!(self.load.tasks != Tasks::Smol, "this load needs tokio");
                 let shards = Shards::new(client, shared, size as u32)?;
                 let router = shards.router().await?;
                 // The session's end stops this, after the measured time.
@@ -218,4 +242,12 @@ impl Caller {
         }
         Ok(self.calls)
     }
+}
+
+/// Writes `data` to all nodes, with a thousand in each transaction.
+async fn write_all(client: &Client, nodes: &[String], data: &str) -> Result<()> {
+    for some in nodes.chunks(1_000) {
+        some.iter().fold(client.multi(), |multi, node| multi.put(node, data)).await?;
+    }
+    Ok(())
 }

@@ -17,6 +17,8 @@ struct Row {
     load: Load,
     /// The calls or listed nodes per second.
     rates: Vec<(System, f64)>,
+    /// The bytes of memory for each remote caller.
+    memory: Option<u64>,
 }
 
 pub async fn run(options: &Options) -> Result<()> {
@@ -30,12 +32,14 @@ pub async fn run(options: &Options) -> Result<()> {
             .copied()
             .filter(|system| *system != System::Curator || feature.is_in_curator())
             .collect();
-        let (size, seconds) = (feature.size().map_or(100, |(size, _)| size), options.turn.as_secs_f64());
+        let size = options.size.unwrap_or(feature.size().map_or(100, |(size, _)| size));
+        let seconds = options.turn.as_secs_f64();
         let usual = Load {
             feature,
             path: String::new(),
             callers: USUAL_CALLERS,
             clients: CLIENTS,
+            tasks: options.tasks,
             size,
             seconds,
             part: 0,
@@ -63,7 +67,7 @@ pub async fn run(options: &Options) -> Result<()> {
 fn loads(options: &Options, usual: &Load) -> Vec<Load> {
     let mut loads: Vec<_> =
         options.callers.iter().map(|&callers| Load { callers, ..usual.clone() }).collect();
-    if let Some((size, unit)) = usual.feature.size() {
+    if let (None, Some((size, unit))) = (options.size, usual.feature.size()) {
         loads.push(Load { size: size * if unit == Unit::Bytes { 100 } else { 10 }, ..usual.clone() });
     }
     if matches!(usual.feature, Feature::Semaphore | Feature::Counter | Feature::Consumer) {
@@ -86,8 +90,14 @@ async fn measure(contenders: &mut Contenders, systems: &[System], rounds: u16, l
     }
     let each =
         if matches!(load.feature.size(), Some((_, Unit::ListedNodes))) { load.size.into() } else { 1.0 };
+    let memory = if systems.contains(&System::Remote) {
+        Some(contenders.memory_per_caller(&load).await?)
+    } else {
+        None
+    };
     Ok(Row {
         load,
+        memory,
         rates: systems
             .iter()
             .zip(rates)
@@ -125,11 +135,19 @@ fn print_rates(rows: &mut [Row]) {
     rows.sort_by(|one, other| worst(one).total_cmp(&worst(other)));
     print_head(
         "calls or listed nodes per second",
-        &["Curator", "remote", "embedded", "remote against Curator", "embedded against Curator"],
+        &[
+            "Curator",
+            "remote",
+            "embedded",
+            "remote against Curator",
+            "embedded against Curator",
+            "KiB for each remote caller",
+        ],
     );
     for row in rows {
         let rates = System::value_variants().iter().map(|system| row.rate(*system).map(with_commas));
         let cells = rates.chain(ratios(row).map(|ratio| ratio.map(|ratio| format!("{ratio:.1} ×"))));
+        let cells = cells.chain([row.memory.map(|bytes| with_commas(bytes as f64 / 1024.0))]);
         println!(
             "| {} | {} |",
             title(&row.load),

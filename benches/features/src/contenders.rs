@@ -25,6 +25,8 @@ const JARS: &str =
 pub struct Contenders {
     embedded: Vec<Server>,
     remote: Server,
+    /// Where the servers accept remote clients.
+    addresses: Vec<String>,
     curator: Option<(Server, ConfiguredServers)>,
     turns: u32,
     _dir: TempDir,
@@ -43,9 +45,10 @@ impl Contenders {
             clients: address(3 + id),
         };
         let embedded = try_join_all((1..=3).map(replica).map(start_worker)).await?;
-        let remote = start_worker(Settings::Remote { servers: (4..=6).map(address).collect() }).await?;
+        let addresses: Vec<_> = (4..=6).map(address).collect();
+        let remote = start_worker(Settings::Remote { servers: addresses.clone() }).await?;
         let curator = systems.contains(&System::Curator).then(start_curator).transpose()?;
-        Ok(Self { embedded, remote, curator, turns: 0, _dir: dir, _ports: ports })
+        Ok(Self { embedded, remote, addresses, curator, turns: 0, _dir: dir, _ports: ports })
     }
 
     /// Returns the calls per second.
@@ -59,6 +62,17 @@ impl Contenders {
         let load =
             Load { path: format!("/turn-{}", self.turns), parts: processes.len() as u16, ..load.clone() };
         timeout(TIMEOUT, run_turn(processes, &load)).await.context("the turn takes too long")?
+    }
+
+    /// Returns by how many bytes each remote caller raises the peak memory. A new process takes this turn, because the allocator keeps freed memory.
+    pub async fn memory_per_caller(&mut self, load: &Load) -> Result<u64> {
+        self.turns += 1;
+        let load = Load { path: format!("/turn-{}", self.turns), ..load.clone() };
+        let mut process = start_worker(Settings::Remote { servers: self.addresses.clone() }).await?;
+        let peak = Request(Step::PeakMemory, load.clone());
+        let before: u64 = process.ask(&peak).await?;
+        timeout(TIMEOUT, run_turn(vec![&mut process], &load)).await.context("the turn takes too long")??;
+        Ok((process.ask::<u64>(&peak).await? - before) / u64::from(load.callers))
     }
 }
 

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use anyhow::{Result, ensure};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
-use quorate::Client;
 use quorate::machine::{Context, Machine};
 use quorate::recipes::{Counter, Queue, Registry};
+use quorate::{Client, ExpectedVersion};
 use serde::{Deserialize, Serialize};
 
 use crate::messages::{Feature, Load};
@@ -58,6 +58,7 @@ pub async fn prepare(client: &Client, load: &Load) -> Result<()> {
         Feature::Children
             | Feature::Entries
             | Feature::OpenMirror
+            | Feature::FollowMirror
             | Feature::Consumer
             | Feature::Group
             | Feature::Registry
@@ -79,12 +80,22 @@ pub async fn finish(client: &Client, load: &Load, calls: u64) -> Result<()> {
         _ => (calls, calls),
     };
     ensure!(found == expected, "the tree shows {found}, but should show {expected}");
-    if matches!(load.feature, Feature::Put | Feature::BoundedPut) {
-        let entries = format!("{shared}/entries");
-        let deletes = client
-            .child_pages(&entries, 1_000)
-            .map_ok(|name| client.delete(format!("{entries}/{name}")).into_future());
-        deletes.try_buffer_unordered(IN_FLIGHT).try_collect::<()>().await?;
+    // One transaction cannot delete that many nodes.
+    let large_parents = match load.feature {
+        Feature::Put | Feature::BoundedPut => vec![format!("{shared}/entries")],
+        Feature::OpenMirror | Feature::FollowMirror => vec![shared],
+        Feature::MirrorBurst => {
+            (0..load.callers).map(|number| format!("{}/own-{number}", load.path)).collect()
+        }
+        _ => Vec::new(),
+    };
+    for parent in large_parents {
+        let delete = |names: Vec<_>| {
+            let paths = names.into_iter().map(|name| format!("{parent}/{name}"));
+            paths.fold(client.multi(), |multi, path| multi.delete(path, ExpectedVersion::Any)).into_future()
+        };
+        let names = client.child_pages(&parent, 1_000).try_chunks(1_000).map_err(|error| error.1);
+        names.and_then(delete).map_ok(drop).try_collect::<()>().await?;
     }
     client.delete_tree(&load.path).await?;
     Ok(())

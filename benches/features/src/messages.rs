@@ -39,10 +39,23 @@ pub enum Feature {
     Barrier,
     DoubleBarrier,
     OpenMirror,
+    FollowMirror,
+    MirrorBurst,
     Config,
     Group,
     Registry,
     Route,
+}
+
+/// How quorate's callers run.
+#[derive(Clone, Copy, PartialEq, ValueEnum, Serialize, Deserialize)]
+pub enum Tasks {
+    /// Each is a task of tokio.
+    Tokio,
+    /// Each is a task of smol, with an independent client.
+    Smol,
+    /// All callers of one client are futures in one task of tokio.
+    One,
 }
 
 /// What the size of a load counts.
@@ -67,9 +80,9 @@ impl Feature {
             | Self::SharedValue
             | Self::Put => Some((100, Unit::Bytes)),
             Self::Children | Self::Entries => Some((1_000, Unit::ListedNodes)),
-            Self::OpenMirror => Some((100, Unit::ListedNodes)),
+            Self::OpenMirror | Self::MirrorBurst => Some((100, Unit::ListedNodes)),
             Self::Consumer | Self::Route => Some((1_000, Unit::Nodes)),
-            Self::Group | Self::Registry => Some((100, Unit::Nodes)),
+            Self::FollowMirror | Self::Group | Self::Registry => Some((100, Unit::Nodes)),
             _ => None,
         }
     }
@@ -77,7 +90,14 @@ impl Feature {
     pub const fn is_in_curator(self) -> bool {
         !matches!(
             self,
-            Self::Entries | Self::Command | Self::Query | Self::MixedMachine | Self::Registry | Self::Route
+            Self::Entries
+                | Self::Command
+                | Self::Query
+                | Self::MixedMachine
+                | Self::FollowMirror
+                | Self::MirrorBurst
+                | Self::Registry
+                | Self::Route
         )
     }
 }
@@ -103,6 +123,8 @@ pub enum Step {
     Run,
     /// Checks that the tree shows this many calls, and deletes the nodes. Answered with `()`.
     Finish(u64),
+    /// Answered with the most bytes of memory that the process has used.
+    PeakMemory,
 }
 
 #[derive(Clone, Serialize, Deserialize)]
@@ -111,6 +133,7 @@ pub struct Load {
     pub path: String,
     pub callers: u16,
     pub clients: u16,
+    pub tasks: Tasks,
     pub size: u32,
     pub seconds: f64,
     /// The process runs the callers whose numbers leave the remainder `part` after a division by `parts`.

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use clap::{Parser, ValueEnum, value_parser};
 
-use crate::messages::Feature;
+use crate::messages::{Feature, Tasks};
 use crate::rounds::parse_seconds;
 
 /// Measures each feature of quorate with three real servers, beside Curator on ZooKeeper. Lists are separated by commas.
@@ -25,6 +25,12 @@ pub struct Options {
     /// Who makes the calls.
     #[arg(long, value_delimiter = ',', default_value = "curator,remote,embedded")]
     pub systems: Vec<System>,
+    /// How quorate's callers run.
+    #[arg(long, default_value = "tokio")]
+    pub tasks: Tasks,
+    /// The only size of the loads, in bytes or nodes. The default is a small and a large one for each feature.
+    #[arg(long)]
+    pub size: Option<u32>,
     /// The sizes of the tree for the tools.
     #[arg(long, value_delimiter = ',', default_value = "1000,100000", value_parser = value_parser!(u32).range(1..))]
     pub nodes: Vec<u32>,

@@ -5,6 +5,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result};
+use futures::TryStreamExt as _;
+use futures::stream::FuturesUnordered;
 use quorate::{Client, Server};
 use rustix::process::{Signal, set_parent_process_death_signal};
 use serde_json::{Value, json};
@@ -14,7 +16,7 @@ use tokio::task::JoinSet;
 
 use crate::callers::Caller;
 use crate::data::{self, MACHINE, Map};
-use crate::messages::{Load, Request, Settings, Step};
+use crate::messages::{Load, Request, Settings, Step, Tasks};
 
 enum Servers {
     Own(Box<Server>),
@@ -44,11 +46,18 @@ pub fn serve(runtime: &Runtime) -> Result<()> {
                 Step::Arm => json!(drop(armed.replace(Armed::new(&servers, load).await?))),
                 Step::Run => json!(armed.take().context("no callers are waiting")?.run(load.seconds).await?),
                 Step::Finish(calls) => json!(data::finish(&client, &load, calls).await?),
+                Step::PeakMemory => json!(peak_memory()?),
             })
         });
         println!("{}", answer?);
     }
     Ok(())
+}
+
+fn peak_memory() -> Result<u64> {
+    let status = std::fs::read_to_string("/proc/self/status")?;
+    let field = status.lines().find_map(|line| line.strip_prefix("VmHWM:")?.strip_suffix("kB"));
+    Ok(field.context("the process has no peak of memory")?.trim().parse::<u64>()? << 10)
 }
 
 impl Servers {
@@ -85,20 +94,28 @@ impl Armed {
         let (mut callers, mut clients) = (JoinSet::new(), Vec::new());
         for index in (load.part..load.clients.min(load.callers)).step_by(load.parts.into()) {
             let client = servers.client(index).await?;
-            for number in (index..load.callers).step_by(load.clients.into()) {
-                let (client, load, holders) = (client.clone(), load.clone(), Arc::clone(&holders));
-                callers.spawn(
-                    Caller {
-                        client,
-                        number,
-                        load,
-                        holders,
-                        arming: Some(arming.clone()),
-                        deadline: deadline.subscribe(),
-                        calls: 0,
-                    }
-                    .run(),
-                );
+            let caller = |number| {
+                let client = if load.tasks == Tasks::Smol { client.independent() } else { client.clone() };
+                Caller {
+                    client,
+                    number,
+                    load: load.clone(),
+                    holders: Arc::clone(&holders),
+                    arming: Some(arming.clone()),
+                    deadline: deadline.subscribe(),
+                    calls: 0,
+                }
+                .run()
+            };
+            let runs = (index..load.callers).step_by(load.clients.into()).map(caller);
+            match load.tasks {
+                Tasks::Tokio => runs.for_each(|run| drop(callers.spawn(run))),
+                // The tasks of tokio only await the results.
+                Tasks::Smol => runs.for_each(|run| drop(callers.spawn(smol::spawn(run)))),
+                Tasks::One => {
+                    let runs: FuturesUnordered<_> = runs.collect();
+                    callers.spawn(runs.try_fold(0, async |sum, calls| Ok(sum + calls)));
+                }
             }
             clients.push(client);
         }
