@@ -14,8 +14,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate::peer::{
-    ClientRequest, Ensemble, Input, Output, Peer, PeerConfig, PeerEvent, Request, SessionRequest,
-    StateRestore,
+    ClientRequest, Deliveries, Delivery, Ensemble, Input, Output, Peer, PeerConfig, PeerEvent, Request,
+    SessionRequest, StateRestore, StorageDone, StorageTask,
 };
 use quorate::types::{
     Acl, ClientId, ClusterId, CreateMode, DiskState, Epoch, ExpectedVersion, Now, Recovered, ServerId,
@@ -175,19 +175,24 @@ impl Server {
         self.now.time += Duration::from_millis(10);
         self.peer.handle_timeout(self.now);
         if let Some((zxid, offset)) = self.chunk.take() {
-            self.peer.handle_input(self.now, Input::SnapshotSaved { zxid, offset });
+            self.peer.handle_input(
+                self.now,
+                Input::Stored(StorageDone::SnapshotSaved { zxid, offset, is_saved: true }),
+            );
         }
         while let Some(output) = self.peer.poll_output() {
             match output {
-                Output::Persist { id, .. } => self.peer.handle_input(self.now, Input::Persisted(id)),
-                Output::SaveSnapshot(chunk) => {
+                Output::Store(StorageTask::Write { id, .. }) => {
+                    self.peer.handle_input(self.now, Input::Stored(StorageDone::Written(id)))
+                }
+                Output::Store(StorageTask::SaveSnapshot(chunk)) => {
                     if chunk.offset == 0 {
                         (self.snapshot, self.saved) = (Vec::new(), None);
                     }
                     self.chunk = Some((chunk.zxid, chunk.offset));
                     self.snapshot.push(chunk);
                 }
-                Output::Reply(reply) => {
+                Output::Deliver(_, Deliveries::One(Delivery::Reply(reply))) => {
                     assert!(reply.result.is_ok(), "{reply:?}");
                     self.unanswered -= 1;
                 }

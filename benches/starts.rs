@@ -11,7 +11,6 @@ use std::time::Duration;
 
 use futures::executor::block_on;
 use peak_alloc::PeakAlloc;
-use quorate::consensus::StorageTask;
 use quorate::machine::{Context, Machine, Machines};
 use quorate::peer::{Ensemble, Input, Output, Peer, PeerConfig, PeerEvent};
 use quorate::storage::{MemoryStorage, Storage, perform};
@@ -112,14 +111,16 @@ impl Server {
 
     fn drain(&mut self, own: ServerId, inputs: &mut VecDeque<(ServerId, Input)>) {
         while let Some(output) = self.peer.poll_output() {
-            match StorageTask::try_from(output) {
-                Ok(task) => inputs
-                    .push_back((own, block_on(perform(&self.disk, task)).expect("the storage works").into())),
-                Err(Output::Send { to, message, .. }) => {
+            match output {
+                Output::Store(task) => {
+                    let done = block_on(perform(&self.disk, task)).expect("the storage works");
+                    inputs.push_back((own, Input::Stored(done)));
+                }
+                Output::Send { to, message, .. } => {
                     inputs.push_back((to, Input::Message { from: own, message }))
                 }
-                Err(Output::Event(PeerEvent::SnapshotSaved { .. })) => self.costs.snapshots += 1,
-                Err(_) => {}
+                Output::Event(PeerEvent::SnapshotSaved { .. }) => self.costs.snapshots += 1,
+                _ => {}
             }
         }
     }

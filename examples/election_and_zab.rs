@@ -87,9 +87,9 @@ impl Server {
     fn handle_zab_output(&mut self, now: Time, output: ZabOutput, network: &mut Network) -> Result<()> {
         match output {
             ZabOutput::Send { to, message, .. } => network.push((self.id, to, Message::Zab(message))),
-            ZabOutput::Persist { ticket, op } => {
+            ZabOutput::Persist { id, op } => {
                 block_on(self.storage.write(WriteBatch { ops: vec![op] }))?;
-                self.zab.handle_persisted(now, ticket);
+                self.zab.handle_persisted(now, id);
             }
             ZabOutput::ReadLog { after, limit } => {
                 self.zab.handle_log_read(now, after, block_on(self.storage.read_log(after, limit))?);

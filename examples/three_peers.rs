@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, VecDeque};
 use std::error::Error;
 
 use futures::FutureExt as _;
-use quorate::consensus::StorageTask;
 use quorate::peer::{
-    ClientRequest, Ensemble, Input, Output, Peer, PeerConfig, Records, Request, SessionRequest,
+    ClientRequest, Deliveries, Delivery, Ensemble, Input, Output, Peer, PeerConfig, Records, Request,
+    SessionRequest,
 };
 use quorate::storage::{MemoryStorage, Storage, perform};
 use quorate::types::{ClientId, Now, Write};
@@ -100,15 +100,21 @@ impl Host {
     fn carry_out(&mut self, id: ServerId) -> Result<()> {
         let (peer, disk) = (self.peers.get_mut(&id).ok_or("the server is down")?, &self.disks[&id]);
         while let Some(output) = peer.poll_output() {
-            match StorageTask::try_from(output) {
-                Ok(task) => self.inputs.push_back((id, at_once(perform(disk, task))??.into())),
-                Err(Output::Send { to, message, .. }) => {
+            match output {
+                Output::Store(task) => {
+                    self.inputs.push_back((id, Input::Stored(at_once(perform(disk, task))??)))
+                }
+                Output::Send { to, message, .. } => {
                     self.inputs.push_back((to, Input::Message { from: id, message }))
                 }
-                Err(Output::Connected(_)) => self.inputs.push_back((id, Input::Request(create("/hello")))),
-                Err(Output::Reply(reply)) => self.written = Some(reply.result.map(|_| reply.zxid)?),
-                Err(Output::Halt(reason)) => return Err(reason.into()),
-                Err(_) => {}
+                Output::Deliver(_, Deliveries::One(Delivery::Connected(_))) => {
+                    self.inputs.push_back((id, Input::Request(create("/hello"))))
+                }
+                Output::Deliver(_, Deliveries::One(Delivery::Reply(reply))) => {
+                    self.written = Some(reply.result.map(|_| reply.zxid)?)
+                }
+                Output::Halt(reason) => return Err(reason.into()),
+                _ => {}
             }
         }
         // With this record, a start notices a log that has lost its end. Saving it once a second is enough.

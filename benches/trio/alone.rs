@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use quorate::peer::{
-    Answer, ClientRequest, Ensemble, Input, Limits, Output, Peer, PeerConfig, ReadLevel, Request,
-    SessionRequest,
+    Answer, ClientRequest, Deliveries, Delivery, Ensemble, Input, Limits, Output, Peer, PeerConfig,
+    ReadLevel, Request, SessionRequest, StorageDone, StorageTask,
 };
 use quorate::types::{
     ClientId, ClusterId, DiskState, Epoch, LogOp, Now, Read, Recovered, Refusal, ServerId, Time, WallTime,
@@ -192,20 +192,26 @@ impl SingleServer {
         self.largest.time = self.largest.time.max(step.time);
         for output in outputs {
             match output {
-                Output::Persist { id, batch } => {
+                Output::Store(StorageTask::Write { id, batch }) => {
                     if let Some(disk) = &mut self.disk {
                         batch.ops.into_iter().for_each(|op| persist(disk, op));
                     }
-                    self.finished.push_back(Input::Persisted(id));
+                    self.finished.push_back(Input::Stored(StorageDone::Written(id)));
                 }
-                Output::SaveSnapshot(chunk) => {
-                    self.finished.push_back(Input::SnapshotSaved { zxid: chunk.zxid, offset: chunk.offset });
+                Output::Store(StorageTask::SaveSnapshot(chunk)) => {
+                    self.finished.push_back(Input::Stored(StorageDone::SnapshotSaved {
+                        zxid: chunk.zxid,
+                        offset: chunk.offset,
+                        is_saved: true,
+                    }));
                 }
-                Output::Reply(reply) => {
+                Output::Deliver(_, Deliveries::One(Delivery::Reply(reply))) => {
                     self.answers.insert((reply.client, reply.tag), reply.result);
                 }
-                Output::Connected(connected) => self.last_connected = Some(connected.client),
-                Output::Closed { client, .. } => {
+                Output::Deliver(_, Deliveries::One(Delivery::Connected(connected))) => {
+                    self.last_connected = Some(connected.client)
+                }
+                Output::Deliver(client, Deliveries::One(Delivery::Closed(_))) => {
                     self.closed.insert(client);
                 }
                 Output::Halt(why) => panic!("{why}"),

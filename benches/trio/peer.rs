@@ -6,7 +6,10 @@ mod io;
 use std::hint::black_box;
 
 use bytes::Bytes;
-use quorate::peer::{ClientRequest, Ensemble, Input, Output, Peer, PeerConfig, Request, SessionRequest};
+use quorate::peer::{
+    ClientRequest, Deliveries, Delivery, Ensemble, Input, Output, Peer, PeerConfig, Request, SessionRequest,
+    StorageDone, StorageTask,
+};
 use quorate::types::{
     Acl, ClientId, ClusterId, CreateMode, DiskState, Epoch, ExpectedVersion, Identity, Now, NumberedRequest,
     Recovered, RequestId, ServerId, Time, WallTime, Write, Zxid,
@@ -118,12 +121,12 @@ impl Trio {
                 while let Some(output) = self.peers[at].poll_output() {
                     idle = false;
                     match output {
-                        Output::Persist { id, batch } => {
+                        Output::Store(StorageTask::Write { id, batch }) => {
                             match self.io.get(at) {
                                 Some(io) => io.write(batch),
                                 None => drop(black_box(batch)),
                             }
-                            self.peers[at].handle_input(self.now, Input::Persisted(id));
+                            self.peers[at].handle_input(self.now, Input::Stored(StorageDone::Written(id)));
                         }
                         Output::Send { to, mut message, .. } => {
                             if let Some(io) = self.io.get_mut(at) {
@@ -133,15 +136,18 @@ impl Trio {
                             let to = to.number() as usize - 1;
                             self.peers[to].handle_input(self.now, Input::Message { from, message });
                         }
-                        Output::SaveSnapshot(chunk) => {
+                        Output::Store(StorageTask::SaveSnapshot(chunk)) => {
                             let (zxid, offset) = (chunk.zxid, chunk.offset);
-                            self.peers[at].handle_input(self.now, Input::SnapshotSaved { zxid, offset });
+                            self.peers[at].handle_input(
+                                self.now,
+                                Input::Stored(StorageDone::SnapshotSaved { zxid, offset, is_saved: true }),
+                            );
                         }
-                        Output::Reply(reply) => {
+                        Output::Deliver(_, Deliveries::One(Delivery::Reply(reply))) => {
                             assert!(reply.result.is_ok(), "{reply:?}");
                             self.answered += 1;
                         }
-                        Output::Connected(_) => self.connected = true,
+                        Output::Deliver(_, Deliveries::One(Delivery::Connected(_))) => self.connected = true,
                         other => drop(black_box(other)),
                     }
                 }

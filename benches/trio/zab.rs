@@ -58,9 +58,9 @@ impl Trio {
                 while let Some(output) = self.servers[at].poll_output() {
                     idle = false;
                     match output {
-                        ZabOutput::Persist { ticket, op } => {
+                        ZabOutput::Persist { id, op } => {
                             black_box(op);
-                            self.servers[at].handle_persisted(self.now, ticket);
+                            self.servers[at].handle_persisted(self.now, id);
                         }
                         ZabOutput::Send { to, message, .. } => {
                             let from = ServerId::new(at as u64 + 1);

@@ -4,7 +4,7 @@ use std::fs;
 
 use bytes::Bytes;
 use futures::executor::block_on;
-use quorate::peer::{Ensemble, Input, Message, Output, Peer, PeerConfig};
+use quorate::peer::{StorageDone, StorageTask, Ensemble, Input, Message, Output, Peer, PeerConfig};
 use quorate::storage::{FileStorage, FileStorageOptions, IfEmpty, RecoveryPolicy, Storage as _};
 use quorate::types::{DiskState, LeadershipId, LogEntry, LogOp, Recovered, WriteBatch};
 use quorate::{ClusterId, Epoch, Now, ServerId, Time, WallTime, Zxid, codec};
@@ -54,7 +54,7 @@ pub(crate) fn peer_message(mut input: &[u8]) {
 fn drain(peer: &mut Peer, now: Now) {
     for _ in 0..10_000 {
         match peer.poll_output() {
-            Some(Output::Persist { id, .. }) => peer.handle_input(now, Input::Persisted(id)),
+            Some(Output::Store(StorageTask::Write { id, .. })) => peer.handle_input(now, Input::Stored(StorageDone::Written(id))),
             Some(_) => {}
             None => return,
         }

@@ -1,14 +1,13 @@
 use std::collections::VecDeque;
 
 use crate::types::{LogOp, PersistId, WriteBatch};
-use crate::zab::Ticket;
 
 /// Collects log operations into batches (group commit). One batch is in flight at a time. Operations that arrive
 /// meanwhile become the next batch.
 #[derive(Debug)]
 pub(super) struct PersistQueue {
-    queue: VecDeque<(Ticket, LogOp)>,
-    in_flight: Option<(PersistId, Ticket)>,
+    queue: VecDeque<(PersistId, LogOp)>,
+    in_flight: Option<(PersistId, PersistId)>,
     next: PersistId,
 }
 
@@ -17,7 +16,7 @@ impl PersistQueue {
         Self { queue: VecDeque::new(), in_flight: None, next: PersistId::FIRST }
     }
 
-    pub(super) fn push(&mut self, ticket: Ticket, op: LogOp) {
+    pub(super) fn push(&mut self, ticket: PersistId, op: LogOp) {
         self.queue.push_back((ticket, op));
     }
 
@@ -46,7 +45,7 @@ impl PersistQueue {
     }
 
     /// Records that batch `id` is durable. Returns the ticket of its last operation, or `None` if that batch is not in flight.
-    pub(super) fn persisted(&mut self, id: PersistId) -> Option<Ticket> {
+    pub(super) fn persisted(&mut self, id: PersistId) -> Option<PersistId> {
         let (_, ticket) = self.in_flight.take_if(|(in_flight, _)| *in_flight == id)?;
         Some(ticket)
     }

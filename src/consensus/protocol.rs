@@ -20,7 +20,7 @@ use crate::types::{
     DiskState, EnsembleId, Epoch, Lineage, LogOp, Now, PersistId, Recovered, SeededRng, ServerId, Time,
     WriteBatch, Zxid,
 };
-use crate::zab::{Conflict, JoinRefusal, StepDownReason, Ticket, Zab, ZabConfig, ZabMessage, ZabRole};
+use crate::zab::{Conflict, JoinRefusal, StepDownReason, Zab, ZabConfig, ZabMessage, ZabRole};
 
 use super::founding::{Founding, FoundingPolicy};
 use super::health::Health;
@@ -312,7 +312,7 @@ impl Protocol {
     }
 
     /// Adds a `ZabOutput::Persist` to the next batch.
-    pub(crate) fn write(&mut self, ticket: Ticket, op: LogOp) {
+    pub(crate) fn write(&mut self, ticket: PersistId, op: LogOp) {
         self.writes.push(ticket, op);
     }
 

@@ -181,7 +181,7 @@ impl Running {
     fn handle_zab_output(&mut self, output: ZabOutput, outputs: &mut Outputs) -> Result<(), ConsensusError> {
         let now = self.now.time;
         match output {
-            ZabOutput::Persist { ticket, op } => self.protocol.write(ticket, op),
+            ZabOutput::Persist { id: ticket, op } => self.protocol.write(ticket, op),
             ZabOutput::Send { to, lane, message } => {
                 let message = ConsensusMessage(Content::Zab(message));
                 outputs.push_back(ConsensusOutput::Send { to, lane, message });

@@ -2,7 +2,8 @@ use crate::types::{LogEntry, PersistId, ServerId, SnapshotChunk, WriteBatch, Zxi
 
 /// A call to the [`Storage`](crate::storage::Storage). [`storage::perform`](crate::storage::perform) carries it out.
 ///
-/// Several tasks may run at the same time, and end in any order.
+/// Several tasks may run at the same time, and end in any order. But only one `Write` and one `SaveSnapshot` are open at a time: operations that
+/// arise during a write become the next batch.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum StorageTask {

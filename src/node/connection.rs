@@ -9,8 +9,9 @@ use thiserror::Error;
 use crate::peer::{CloseReason, Request, SessionRequest};
 use crate::types::{ClientId, WatchEvent};
 
+use super::Delivery;
 use super::channel::{Receiver, SendError, Sender, channel};
-use super::delivery::{Delivery, delivery_size, event_size};
+use super::delivery::{delivery_size, event_size};
 use super::direct::DirectReader;
 use super::size_limits::SizeLimits;
 use super::unsent::{Budget, Unsent};

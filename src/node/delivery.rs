@@ -1,22 +1,7 @@
 use std::mem::size_of;
 
-use serde::{Deserialize, Serialize};
-
-use crate::peer::{Answer, CloseReason, Connected, Reply};
+use crate::peer::{Answer, Delivery, Reply};
 use crate::types::{Acl, ErrorCode, Identity, NodeChange, ReadResult, WatchEvent, WriteResult, ZnodePath};
-
-/// A message from a server to a client.
-#[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
-pub enum Delivery {
-    /// The session was opened or resumed.
-    Connected(Connected),
-    /// The answer to a request.
-    Reply(Reply),
-    /// A watch fired. This event is delivered before any reply that shows the new state.
-    Watch(WatchEvent),
-    /// The connection has ended. If the node has stopped, the reason is [`NotServing`](CloseReason::NotServing).
-    Closed(CloseReason),
-}
 
 /// Returns how many bytes of memory a waiting delivery uses, including its entry in the queue. Never returns 0.
 ///

@@ -261,8 +261,7 @@ impl Peer {
     pub(super) fn handle_input_while_loading(&mut self, input: Input) {
         let Some(start) = &mut self.start else { return };
         let done = match input {
-            Input::LogRead { after, entries } => StorageDone::LogRead { after, entries },
-            Input::SnapshotRead { learner, chunk } => StorageDone::SnapshotRead { learner, chunk },
+            Input::Stored(done @ (StorageDone::LogRead { .. } | StorageDone::SnapshotRead { .. })) => done,
             Input::Message { from, message: vote @ Message::Election { notification, .. } } => {
                 if notification.wants_answer {
                     start.claim(from);
@@ -273,7 +272,7 @@ impl Peer {
                 return;
             }
             Input::Connect(client, _) => {
-                return start.outputs.push_back(Output::Closed { client, reason: CloseReason::NotServing });
+                return start.outputs.push_back(Output::closed(client, CloseReason::NotServing));
             }
             Input::DiskFull(full) => return self.keeper.disk_full = full,
             Input::Stop => return self.halted = true,
@@ -298,7 +297,7 @@ impl Peer {
             self.halt(Halt::LogGap { after: self.core.state.applied });
             return self.start.as_mut()?.outputs.pop_front();
         }
-        read.map(Output::from)
+        read.map(Output::Store)
     }
 
     fn continue_from(&mut self, state: ReplicatedState, recovered: Recovered) {
@@ -355,7 +354,7 @@ impl Peer {
         // The first vote repeats a claim that the host has not sent yet.
         self.core
             .outputs
-            .extend(start.outputs.into_iter().filter(|output| matches!(output, Output::Closed { .. })));
+            .extend(start.outputs.into_iter().filter(|output| matches!(output, Output::Deliver(..))));
         for (from, vote) in start.votes {
             self.handle_message(from, vote);
         }

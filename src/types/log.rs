@@ -67,15 +67,15 @@ pub struct WriteBatch {
     pub ops: Vec<LogOp>,
 }
 
-/// The id of a [`WriteBatch`], by which a peer and its host refer to it. Later batches have larger ids.
+/// The id of a write to the storage, by which a state machine and its host refer to it. Later writes have larger ids.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct PersistId(u64);
 
 impl PersistId {
-    /// The id of the first batch.
+    /// The id of the first write.
     pub const FIRST: Self = Self(1);
 
-    /// Returns the id of the next batch.
+    /// Returns the id of the next write.
     #[must_use]
     pub const fn next(self) -> Self {
         Self(self.0 + 1)

@@ -4,7 +4,7 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use crate::types::{
-    EnsembleId, Epoch, LeadershipId, Lineage, LogOp, Membership, Recovered, SeededRng, ServerId,
+    EnsembleId, Epoch, LeadershipId, Lineage, LogOp, Membership, PersistId, Recovered, SeededRng, ServerId,
     SnapshotChunk, Time, Zxid,
 };
 
@@ -13,7 +13,7 @@ use super::conflict::{CONFLICT_HELP, Conflict};
 use super::history::{History, entry_size};
 use super::link::Undelivered;
 use super::message::{LinkId, Timeouts, ZabMessage};
-use super::output::{Confirmation, StepDownReason, Ticket, ZabEvent, ZabOutput};
+use super::output::{Confirmation, StepDownReason, ZabEvent, ZabOutput};
 use super::pending::{IncomingSnapshot, LogReads, Writes};
 use super::stable::{Acknowledged, Stable};
 
@@ -44,7 +44,7 @@ pub(super) struct Core {
     /// Requests that were in flight when a link to a leader was reset.
     pub(super) lost: Option<Undelivered>,
     /// The conflict that ended this server's role. `SteppedDown` reports it once the write with this ticket is durable.
-    pending_conflict: Option<(Ticket, Conflict)>,
+    pending_conflict: Option<(PersistId, Conflict)>,
     /// A delivered entry that the stored commit point must cover as soon as that entry is durable.
     owed_commit_point: Option<Zxid>,
     last_link: LinkId,
@@ -111,7 +111,7 @@ impl Core {
     }
 
     /// Requests a durable write. Before each append, the commit point is written too, so that a restart can recover the commit point.
-    pub(super) fn persist(&mut self, op: LogOp) -> Ticket {
+    pub(super) fn persist(&mut self, op: LogOp) -> PersistId {
         if matches!(op, LogOp::Append(_)) {
             self.persist_committed();
         }
@@ -135,9 +135,9 @@ impl Core {
         self.owed_commit_point = Some(self.history.delivered()).filter(|zxid| *zxid > self.history.durable());
     }
 
-    fn issue(&mut self, op: LogOp) -> Ticket {
+    fn issue(&mut self, op: LogOp) -> PersistId {
         let ticket = self.writes.issue(self.now, &op);
-        self.outputs.push_back(ZabOutput::Persist { ticket, op });
+        self.outputs.push_back(ZabOutput::Persist { id: ticket, op });
         ticket
     }
 
@@ -151,7 +151,7 @@ impl Core {
     }
 
     /// Promises durably to follow no leader of an older epoch. `to` is the bid that gets the promise, unless it is this server's own.
-    pub(super) fn promise(&mut self, epoch: Epoch, to: Option<(ServerId, LeadershipId)>) -> Ticket {
+    pub(super) fn promise(&mut self, epoch: Epoch, to: Option<(ServerId, LeadershipId)>) -> PersistId {
         for op in self.stable.promise(epoch, to) {
             self.persist(op);
         }
@@ -160,7 +160,7 @@ impl Core {
 
     /// Records durably that the history is complete for `epoch`. Once this write is durable, the data counts as intact,
     /// as it would after a restart. This holds even if the link to the leader has ended meanwhile.
-    pub(super) fn enter_epoch(&mut self, epoch: Epoch) -> Ticket {
+    pub(super) fn enter_epoch(&mut self, epoch: Epoch) -> PersistId {
         let op = self.stable.enter_epoch(epoch);
         let ticket = self.persist(op);
         self.stable.restore_with(ticket);
@@ -206,7 +206,7 @@ impl Core {
     }
 
     /// Records that all writes up to `ticket` are durable.
-    pub(super) fn mark_durable(&mut self, ticket: Ticket) {
+    pub(super) fn mark_durable(&mut self, ticket: PersistId) {
         self.writes.mark_durable(self.now, ticket, &mut self.history);
         let durable = self.writes.last_durable();
         self.stable.mark_durable(durable);
@@ -309,11 +309,11 @@ impl Core {
     }
 
     /// Returns the ticket of the last requested write.
-    pub(super) const fn last_ticket(&self) -> Ticket {
+    pub(super) const fn last_ticket(&self) -> PersistId {
         self.writes.last_issued()
     }
 
-    pub(super) fn is_durable(&self, ticket: Ticket) -> bool {
+    pub(super) fn is_durable(&self, ticket: PersistId) -> bool {
         ticket <= self.writes.last_durable()
     }
 

@@ -2,28 +2,27 @@
 
 use std::collections::VecDeque;
 
-use crate::types::{Lineage, LogOp, SnapshotChunk, Time, Zxid, pop_front_if};
+use crate::types::{Lineage, LogOp, PersistId, SnapshotChunk, Time, Zxid, pop_front_if};
 
 use super::disk_watch::DiskWatch;
 use super::history::History;
 use super::message::LinkId;
-use super::output::Ticket;
 
 /// The writes to the log. They become durable in the order of their tickets.
 #[derive(Clone, Hash, Debug, Default)]
 pub(super) struct Writes {
-    last_issued: Ticket,
-    last_durable: Ticket,
+    last_issued: PersistId,
+    last_durable: PersistId,
     /// The pending writes that change the log, each with the zxid at which the log will end after that write.
-    log_writes: VecDeque<(Ticket, Zxid)>,
+    log_writes: VecDeque<(PersistId, Zxid)>,
     last_commit_point: Zxid,
     disk: DiskWatch,
 }
 
 impl Writes {
     /// Records that the storage is asked for `op`.
-    pub(super) fn issue(&mut self, now: Time, op: &LogOp) -> Ticket {
-        self.last_issued = Ticket(self.last_issued.0 + 1);
+    pub(super) fn issue(&mut self, now: Time, op: &LogOp) -> PersistId {
+        self.last_issued = self.last_issued.next();
         let tip = match op {
             LogOp::Append(entries) => entries.last().map(|entry| entry.zxid),
             LogOp::TruncateAfter(to) => {
@@ -57,7 +56,7 @@ impl Writes {
     }
 
     /// Records that all writes up to `ticket` are durable, and with them their entries in `history`.
-    pub(super) fn mark_durable(&mut self, now: Time, ticket: Ticket, history: &mut History) {
+    pub(super) fn mark_durable(&mut self, now: Time, ticket: PersistId, history: &mut History) {
         self.last_durable = self.last_durable.max(ticket.min(self.last_issued));
         self.disk.finish(now, self.last_durable < self.last_issued);
         while let Some((_, tip)) =
@@ -72,11 +71,11 @@ impl Writes {
         self.disk.forget_times(now);
     }
 
-    pub(super) const fn last_issued(&self) -> Ticket {
+    pub(super) const fn last_issued(&self) -> PersistId {
         self.last_issued
     }
 
-    pub(super) const fn last_durable(&self) -> Ticket {
+    pub(super) const fn last_durable(&self) -> PersistId {
         self.last_durable
     }
 

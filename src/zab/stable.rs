@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 
 use crate::quorum::Quorum;
 use crate::types::{
-    DiskId, Epoch, LeadershipId, LogOp, Membership, Recovered, SeededRng, ServerId, VoterList, Zxid,
+    DiskId, Epoch, LeadershipId, LogOp, Membership, PersistId, Recovered, SeededRng, ServerId, VoterList,
+    Zxid,
 };
 
 use super::history::History;
-use super::output::Ticket;
 
 /// The epochs and the membership of a server, and whether they can be trusted.
 ///
@@ -33,7 +33,7 @@ enum Integrity {
     /// Acknowledged data may be lost.
     Suspect,
     /// A leader has sent the data again. It is intact once this write is durable.
-    Restoring(Ticket),
+    Restoring(PersistId),
 }
 
 impl Stable {
@@ -100,14 +100,14 @@ impl Stable {
     }
 
     /// Lets the data count as intact once `write` is durable.
-    pub(super) fn restore_with(&mut self, write: Ticket) {
+    pub(super) fn restore_with(&mut self, write: PersistId) {
         if self.integrity == Integrity::Suspect {
             self.integrity = Integrity::Restoring(write);
         }
     }
 
     /// Records that all writes up to `ticket` are durable.
-    pub(super) fn mark_durable(&mut self, ticket: Ticket) {
+    pub(super) fn mark_durable(&mut self, ticket: PersistId) {
         if matches!(self.integrity, Integrity::Restoring(write) if write <= ticket) {
             self.integrity = Integrity::Intact;
         }

@@ -110,7 +110,7 @@ impl Driver {
             let _alone = self.showing_read.lock();
             let (now, tag) = (self.clock.now(), reply.tag);
             monitor.input(now, &Input::Request(ClientRequest { client, tag, request: request.clone() }));
-            monitor.output(now, &Output::Reply(reply.clone()));
+            monitor.output(now, &Output::reply(reply.clone()));
         }
         Some((reply, work, query))
     }

@@ -34,7 +34,7 @@ impl Clients {
             None
         };
         if let Some(reason) = refusal {
-            core.emit(Output::Closed { client, reason });
+            core.emit(Output::closed(client, reason));
             return None;
         }
         // The transaction that creates a session is matched to its client by client id and request number. Client ids

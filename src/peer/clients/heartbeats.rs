@@ -124,7 +124,7 @@ impl Clients {
             let answered: Vec<PendingHeartbeat> = answered;
             for PendingHeartbeat { tag, arrived, .. } in answered {
                 client.confirmed = arrived;
-                core.emit(Output::Reply(Reply {
+                core.emit(Output::reply(Reply {
                     client: id,
                     tag,
                     zxid: core.state.applied,

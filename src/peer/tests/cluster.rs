@@ -11,8 +11,9 @@ use super::record::Record;
 use crate::consensus::{StorageTask, is_about_health};
 use crate::machine::MachineTask;
 use crate::peer::{
-    Answer, ClientRequest, CloseReason, Connected, Ensemble, Halt, Input, Message, Output, Peer, PeerConfig,
-    PeerEvent, ReadLevel, Records, Request, Role, SessionRequest, Status,
+    Answer, ClientRequest, CloseReason, Connected, Deliveries, Delivery, Ensemble, Halt, Input, Message,
+    Output, Peer, PeerConfig, PeerEvent, ReadLevel, Records, Request, Role, SessionRequest, Status,
+    StorageDone,
 };
 use crate::storage::{MemoryStorage, Storage, perform};
 use crate::tree::MemoryFault;
@@ -218,9 +219,11 @@ impl Cluster {
         let mut peer = Peer::with_records(config, recovered, records, self.clock()).unwrap();
         // The data loads at once, so the claims are not needed.
         while peer.is_loading() {
-            match StorageTask::try_from(peer.poll_output().unwrap()) {
-                Ok(read) => peer.handle_input(self.clock(), block_on(perform(&disk, read)).unwrap().into()),
-                Err(output) => assert!(matches!(output, Output::Send { .. }), "{output:?}"),
+            match peer.poll_output().unwrap() {
+                Output::Store(read) => {
+                    peer.handle_input(self.clock(), Input::Stored(block_on(perform(&disk, read)).unwrap()))
+                }
+                output => assert!(matches!(output, Output::Send { .. }), "{output:?}"),
             }
             peer.poll_decoding().into_iter().for_each(|task| peer.handle_decoded(self.clock(), task.run()));
         }
@@ -439,7 +442,7 @@ impl Cluster {
             }
             ScheduledEvent::Persisted { server, incarnation, id } => {
                 if self.incarnations[&server] == incarnation {
-                    self.input(server, Input::Persisted(id));
+                    self.input(server, Input::Stored(StorageDone::Written(id)));
                 }
             }
             ScheduledEvent::Input { server, incarnation, input } => {
@@ -484,7 +487,7 @@ impl Cluster {
         while let Some(output) = self.peers.get_mut(&server).and_then(Peer::poll_output) {
             self.record.note(self.now, server, &output);
             match output {
-                Output::Persist { id, mut batch } => {
+                Output::Store(StorageTask::Write { id, mut batch }) => {
                     batch.ops.retain(|op| !(self.keeps_purged && matches!(op, LogOp::PurgeUpTo(_))));
                     block_on(disk.write(batch)).unwrap();
                     match self.hung.get_mut(&server) {
@@ -502,41 +505,45 @@ impl Cluster {
                     let message = Box::new(message);
                     self.schedule_after(LATENCY, ScheduledEvent::Arrival { from: server, to, message });
                 }
-                Output::ReadLog { .. } if self.hung_reader == Some(server) => {}
-                Output::ReadLog { after, limit } => {
+                Output::Store(StorageTask::ReadLog { .. }) if self.hung_reader == Some(server) => {}
+                Output::Store(StorageTask::ReadLog { after, limit }) => {
                     let entries = block_on(disk.read_log(after, limit)).unwrap_or_default();
-                    let input = Box::new(Input::LogRead { after, entries });
+                    let input = Box::new(Input::Stored(StorageDone::LogRead { after, entries }));
                     self.schedule_after(DISK, ScheduledEvent::Input { server, incarnation, input });
                 }
-                Output::ReadSnapshot { learner, zxid, offset, limit } => {
+                Output::Store(StorageTask::ReadSnapshot { learner, zxid, offset, limit }) => {
                     let chunk = block_on(disk.read_snapshot(zxid, offset, limit)).ok();
-                    let input = Box::new(Input::SnapshotRead { learner, chunk });
+                    let input = Box::new(Input::Stored(StorageDone::SnapshotRead { learner, chunk }));
                     self.schedule_after(DISK, ScheduledEvent::Input { server, incarnation, input });
                 }
-                Output::SaveSnapshot(chunk) => {
+                Output::Store(StorageTask::SaveSnapshot(chunk)) => {
                     let (zxid, offset) = (chunk.zxid, chunk.offset);
                     block_on(disk.save_snapshot(chunk)).unwrap();
-                    let input = Box::new(Input::SnapshotSaved { zxid, offset });
+                    let input =
+                        Box::new(Input::Stored(StorageDone::SnapshotSaved { zxid, offset, is_saved: true }));
                     self.schedule_after(DISK, ScheduledEvent::Input { server, incarnation, input });
                 }
                 Output::SetPeers(addresses) => drop(self.heard_addresses.insert(server, addresses)),
-                Output::Connected(connected) => {
+                Output::Deliver(_, Deliveries::One(Delivery::Connected(connected))) => {
                     let client = self.clients.entry(connected.client).or_default();
                     client.connected = Some(connected);
                 }
-                Output::Reply(reply) => {
+                Output::Deliver(_, Deliveries::One(Delivery::Reply(reply))) => {
                     let client = self.clients.entry(reply.client).or_default();
                     client.received.push(Received::Reply(reply.tag));
                     assert!(reply.zxid >= client.latest, "{reply:?} has a zxid below {}", client.latest);
                     client.latest = reply.zxid;
                     assert!(client.replies.insert(reply.tag, (reply.zxid, reply.result)).is_none());
                 }
-                Output::WatchEvents { client, events } => {
+                Output::Deliver(client, Deliveries::Events(events)) => {
                     let received = &mut self.clients.entry(client).or_default().received;
                     received.extend(events.iter().cloned().map(Received::Event));
                 }
-                Output::Closed { client, reason } => {
+                Output::Deliver(client, Deliveries::One(Delivery::Closed(reason))) => {
                     self.clients.entry(client).or_default().closed = Some(reason);
+                }
+                Output::Deliver(_, Deliveries::One(Delivery::Watch(event))) => {
+                    panic!("{event:?} is not in a list")
                 }
                 Output::Event(event) => self.events.push((server, event)),
                 Output::Halt(why) if self.may_halt == Some(server) => self.halted = Some(why),

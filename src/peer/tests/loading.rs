@@ -8,7 +8,8 @@ use super::cluster::{Cluster, sid};
 use crate::consensus::StorageTask;
 use crate::election::Notification;
 use crate::peer::{
-    CloseReason, Ensemble, Halt, Input, Message, Output, Peer, PeerConfig, PeerError, Records, SessionRequest,
+    CloseReason, Deliveries, Delivery, Ensemble, Halt, Input, Message, Output, Peer, PeerConfig, PeerError,
+    Records, SessionRequest, StorageDone,
 };
 use crate::storage::{MemoryStorage, Storage, perform};
 use crate::transport::captured_log::CapturedLog;
@@ -41,7 +42,10 @@ fn used_disk(voters: u64) -> (MemoryStorage, Recovered, u64) {
 
 /// Returns the peer's next read, after its claims.
 fn next_read(peer: &mut Peer) -> Option<StorageTask> {
-    std::iter::from_fn(|| peer.poll_output()).find_map(|output| StorageTask::try_from(output).ok())
+    std::iter::from_fn(|| peer.poll_output()).find_map(|output| match output {
+        Output::Store(task) => Some(task),
+        _ => None,
+    })
 }
 
 #[test]
@@ -52,7 +56,7 @@ fn peer_loads_by_itself_if_the_host_only_answers_its_reads() {
         && peer.is_loading()
     {
         assert_eq!(peer.poll_timeout(), None);
-        peer.handle_input(Now::default(), block_on(perform(&disk, read)).unwrap().into());
+        peer.handle_input(Now::default(), Input::Stored(block_on(perform(&disk, read)).unwrap()));
     }
     assert!(!peer.is_loading());
     assert_eq!(peer.status(Now::default()).digest, digest);
@@ -64,7 +68,7 @@ fn decodings_may_end_in_any_order() {
     let mut peer = Peer::new(config(3), recovered, None, Now::default()).unwrap();
     let mut decodings = Vec::new();
     while let Some(read) = next_read(&mut peer) {
-        peer.handle_input(Now::default(), block_on(perform(&disk, read)).unwrap().into());
+        peer.handle_input(Now::default(), Input::Stored(block_on(perform(&disk, read)).unwrap()));
         decodings.extend(peer.poll_decoding());
     }
     assert!(decodings.len() > 2);
@@ -85,7 +89,7 @@ fn loading_peer_claims_its_data_and_refuses_clients() {
         output => panic!("{output:?}"),
     };
     assert_eq!([claimed_to(peer.poll_output()), claimed_to(peer.poll_output())], [sid(2), sid(3)]);
-    assert!(matches!(peer.poll_output(), Some(Output::ReadSnapshot { .. })));
+    assert!(matches!(peer.poll_output(), Some(Output::Store(StorageTask::ReadSnapshot { .. }))));
 
     let notification = Notification { wants_answer: true, ..Notification::LOADING };
     let message = Message::Election { ensemble: None, members: Zxid::ZERO, notification };
@@ -100,7 +104,10 @@ fn loading_peer_claims_its_data_and_refuses_clients() {
         accepts_read_only: true,
     };
     peer.handle_input(Now::default(), Input::Connect(ClientId::new(1), session));
-    assert!(matches!(peer.poll_output(), Some(Output::Closed { reason: CloseReason::NotServing, .. })));
+    assert!(matches!(
+        peer.poll_output(),
+        Some(Output::Deliver(_, Deliveries::One(Delivery::Closed(CloseReason::NotServing))))
+    ));
     assert!(peer.poll_output().is_none());
 }
 
@@ -113,12 +120,14 @@ fn peer_halts_if_the_storage_lacks_what_it_has_reported() {
     {
         let mut peer = Peer::new(config(3), recovered.clone(), None, Now::default()).unwrap();
         let halt = loop {
-            let input = match StorageTask::try_from(peer.poll_output().unwrap()) {
-                Ok(StorageTask::ReadLog { after, .. }) => Input::LogRead { after, entries: Vec::new() },
-                Ok(read) if has_snapshot => block_on(perform(&disk, read)).unwrap().into(),
-                Ok(_) => Input::SnapshotRead { learner: sid(1), chunk: None },
-                Err(Output::Halt(halt)) => break halt,
-                Err(_) => continue,
+            let input = match peer.poll_output().unwrap() {
+                Output::Store(StorageTask::ReadLog { after, .. }) => {
+                    Input::Stored(StorageDone::LogRead { after, entries: Vec::new() })
+                }
+                Output::Store(read) if has_snapshot => Input::Stored(block_on(perform(&disk, read)).unwrap()),
+                Output::Store(_) => Input::Stored(StorageDone::SnapshotRead { learner: sid(1), chunk: None }),
+                Output::Halt(halt) => break halt,
+                _ => continue,
             };
             peer.handle_input(Now::default(), input);
         };

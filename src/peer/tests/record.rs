@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::codec;
-use crate::peer::{Message, Output};
+use crate::peer::{Deliveries, Delivery, Message, Output, StorageTask};
 use crate::types::hash::xxh3_seeded;
 use crate::types::{LogOp, ServerId, Time};
 use crate::zab::Body;
@@ -42,7 +42,7 @@ impl Record {
                     messages.push(format!("{server} -> {to} {}", describe(&zab.body)));
                 }
             }
-            Output::Persist { id, batch } => {
+            Output::Store(StorageTask::Write { id, batch }) => {
                 self.add(&id.number().to_be_bytes());
                 for op in &batch.ops {
                     match op {
@@ -51,8 +51,8 @@ impl Record {
                     }
                 }
             }
-            Output::SaveSnapshot(chunk) => self.add(&codec::encode(chunk).unwrap()),
-            Output::Connected(connected) => {
+            Output::Store(StorageTask::SaveSnapshot(chunk)) => self.add(&codec::encode(chunk).unwrap()),
+            Output::Deliver(_, Deliveries::One(Delivery::Connected(connected))) => {
                 self.add(connected.password.as_bytes());
                 self.add(format!("{connected:?}").as_bytes());
             }
@@ -67,16 +67,16 @@ impl Record {
 
 fn kind(output: &Output) -> &'static str {
     match output {
-        Output::Persist { .. } => "Persist",
+        Output::Store(StorageTask::Write { .. }) => "Persist",
         Output::Send { .. } => "Send",
-        Output::ReadLog { .. } => "ReadLog",
-        Output::ReadSnapshot { .. } => "ReadSnapshot",
-        Output::SaveSnapshot(_) => "SaveSnapshot",
+        Output::Store(StorageTask::ReadLog { .. }) => "ReadLog",
+        Output::Store(StorageTask::ReadSnapshot { .. }) => "ReadSnapshot",
+        Output::Store(StorageTask::SaveSnapshot(_)) => "SaveSnapshot",
         Output::SetPeers(_) => "SetPeers",
-        Output::Connected(_) => "Connected",
-        Output::Reply(_) => "Reply",
-        Output::WatchEvents { .. } => "WatchEvents",
-        Output::Closed { .. } => "Closed",
+        Output::Deliver(_, Deliveries::One(Delivery::Connected(_))) => "Connected",
+        Output::Deliver(_, Deliveries::One(Delivery::Reply(_))) => "Reply",
+        Output::Deliver(_, Deliveries::Events(_) | Deliveries::One(Delivery::Watch(_))) => "WatchEvents",
+        Output::Deliver(_, Deliveries::One(Delivery::Closed(_))) => "Closed",
         Output::Event(_) => "Event",
         Output::Halt(_) => "Halt",
     }

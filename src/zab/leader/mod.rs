@@ -20,12 +20,12 @@ mod voters;
 
 use std::collections::BTreeMap;
 
-use crate::types::{Epoch, LeadershipId, ServerId, Time, VoterList, Zxid};
+use crate::types::{Epoch, LeadershipId, PersistId, ServerId, Time, VoterList, Zxid};
 
 use super::core::Core;
 use super::link::Broken;
 use super::message::{Body, JoinRefusal, LinkId, UNNUMBERED, ZabMessage};
-use super::output::{LearnerProgress, ProposeError, StepDownReason, Ticket, ZabEvent, ZabOutput};
+use super::output::{LearnerProgress, ProposeError, StepDownReason, ZabEvent, ZabOutput};
 
 use self::heartbeats::Rounds;
 use self::learner_link::LearnerLink;
@@ -73,12 +73,12 @@ enum LeaderStage {
     /// The leader waits for a quorum to join.
     Discovering,
     /// The leader has chosen the epoch, and makes its own promise durable.
-    Promising { epoch: Epoch, ticket: Ticket },
+    Promising { epoch: Epoch, ticket: PersistId },
     /// The leader waits for a quorum to promise the epoch.
     Gathering { epoch: Epoch },
     /// The leader synchronises learners and waits for a quorum of them. It counts itself towards that quorum once
     /// `ticket` is durable.
-    Synchronising { epoch: Epoch, ticket: Ticket },
+    Synchronising { epoch: Epoch, ticket: PersistId },
     /// The epoch is established. The leader may propose.
     Established { epoch: Epoch },
 }

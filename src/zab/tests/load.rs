@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use crate::types::{LeadershipId, LogEntry};
-use crate::zab::{Body, ForwardError, Ticket, ZabOutput};
+use crate::types::{LeadershipId, LogEntry, PersistId};
+use crate::zab::{Body, ForwardError, ZabOutput};
 
 use super::net::{Net, sid, zx};
 
@@ -133,7 +133,7 @@ fn propose_much(net: &mut Net) {
 
 /// Slows the disk of server 3, so that it writes less than half of what [`propose_much`] proposes. `delayed` is the
 /// last write that was delayed.
-fn delay_writes(net: &mut Net, delayed: &mut Option<Ticket>) {
+fn delay_writes(net: &mut Net, delayed: &mut Option<PersistId>) {
     for (time, ticket, _) in &mut net.server(3).writes {
         if Some(*ticket) > *delayed {
             *time += Duration::from_millis(20);

@@ -12,13 +12,11 @@ use bytes::Bytes;
 
 use crate::codec;
 use crate::types::{
-    EnsembleId, Epoch, LeadershipId, LogEntry, LogOp, Membership, SeededRng, ServerId, SnapshotChunk, Time,
-    VoterList, Zxid,
+    EnsembleId, Epoch, LeadershipId, LogEntry, LogOp, Membership, PersistId, SeededRng, ServerId,
+    SnapshotChunk, Time, VoterList, Zxid,
 };
 use crate::zab::core::DELIVERY_BUDGET;
-use crate::zab::{
-    Body, RoleState, StepDownReason, Ticket, Zab, ZabConfig, ZabEvent, ZabMessage, ZabOutput, ZabRole,
-};
+use crate::zab::{Body, RoleState, StepDownReason, Zab, ZabConfig, ZabEvent, ZabMessage, ZabOutput, ZabRole};
 
 use super::disk::Disk;
 
@@ -47,7 +45,7 @@ pub(super) struct Server {
     /// Replaces [`Net::disk_delay`] for this server.
     pub(super) disk_delay: Option<Duration>,
     /// Writes in progress, and when each is durable.
-    pub(super) writes: VecDeque<(Time, Ticket, LogOp)>,
+    pub(super) writes: VecDeque<(Time, PersistId, LogOp)>,
     /// The pending results of reads and of saved snapshot chunks, each with its arrival time.
     answers: VecDeque<(Time, Answer)>,
     receiving: Option<(Zxid, Vec<u8>)>,

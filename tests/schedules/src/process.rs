@@ -82,7 +82,7 @@ impl Process {
     pub fn handle_stored(&mut self, now: Now, done: StorageDone) {
         match self {
             Self::Consensus(consensus) => consensus.handle_input(now, ConsensusInput::Stored(done)),
-            Self::Peer(peer) => peer.handle_input(now, done.into()),
+            Self::Peer(peer) => peer.handle_input(now, Input::Stored(done)),
         }
     }
 
@@ -141,12 +141,7 @@ fn poll_consensus(consensus: &mut Consensus, setup: &Setup, now: Now) -> Verdict
 fn poll_peer(peer: &mut Peer) -> Vec<Effect> {
     let effects = std::iter::from_fn(|| peer.poll_output()).map(|output| match output {
         Output::Send { to, lane, message } => Effect::Send(to, lane, message),
-        Output::Persist { id, batch } => Effect::Store(StorageTask::Write { id, batch }),
-        Output::ReadLog { after, limit } => Effect::Store(StorageTask::ReadLog { after, limit }),
-        Output::ReadSnapshot { learner, zxid, offset, limit } => {
-            Effect::Store(StorageTask::ReadSnapshot { learner, zxid, offset, limit })
-        }
-        Output::SaveSnapshot(chunk) => Effect::Store(StorageTask::SaveSnapshot(chunk)),
+        Output::Store(task) => Effect::Store(task),
         Output::Event(PeerEvent::RoleChanged { role, .. }) => Effect::Role(role),
         Output::Event(PeerEvent::Serving { epoch }) => Effect::Serving(epoch),
         Output::Event(PeerEvent::NotServing) => Effect::NotServing,

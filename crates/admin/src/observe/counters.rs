@@ -3,7 +3,9 @@ use std::collections::VecDeque;
 use hashbrown::HashMap;
 use parking_lot::Mutex;
 use quorate::node::Monitor;
-use quorate::peer::{Input, Output, PeerEvent, Request, Role, Status};
+use quorate::peer::{
+    Deliveries, Delivery, Input, Output, PeerEvent, Request, Role, Status, StorageDone, StorageTask,
+};
 use quorate::types::{ClientId, LogOp, Now, PersistId, Time, WatchEventKind, Zxid};
 use quorate::zab::SyncMode;
 
@@ -109,7 +111,7 @@ impl Monitor for Counters {
     fn input(&self, now: Now, input: &Input) {
         let mut state = self.0.lock();
         match input {
-            Input::Persisted(id) => {
+            Input::Stored(StorageDone::Written(id)) => {
                 if let Some((expected, since)) = state.persisting.take() {
                     if expected == *id {
                         state.totals.fsync.add_duration(now.time.since(since));
@@ -140,7 +142,7 @@ impl Monitor for Counters {
     fn output(&self, now: Now, output: &Output) {
         let mut state = self.0.lock();
         match output {
-            Output::Persist { id, batch } => {
+            Output::Store(StorageTask::Write { id, batch }) => {
                 state.persisting = Some((*id, now.time));
                 let appended = batch.ops.iter().map(|op| match op {
                     LogOp::Append(entries) => entries.len() as u64,
@@ -152,10 +154,16 @@ impl Monitor for Counters {
                     state.totals.proposals += if state.is_leader { appended } else { 0 };
                 }
             }
-            Output::SaveSnapshot(chunk) if chunk.offset == 0 => state.saving = Some(now.time),
-            Output::Reply(reply) => state.record_reply(now.time, reply.client, reply.tag),
-            Output::Closed { client, .. } => drop(state.pending.remove(client)),
-            Output::WatchEvents { events, .. } => {
+            Output::Store(StorageTask::SaveSnapshot(chunk)) if chunk.offset == 0 => {
+                state.saving = Some(now.time)
+            }
+            Output::Deliver(_, Deliveries::One(Delivery::Reply(reply))) => {
+                state.record_reply(now.time, reply.client, reply.tag)
+            }
+            Output::Deliver(client, Deliveries::One(Delivery::Closed(_))) => {
+                drop(state.pending.remove(client))
+            }
+            Output::Deliver(_, Deliveries::Events(events)) => {
                 let totals = &mut state.totals;
                 for event in events.iter() {
                     *match event.kind {

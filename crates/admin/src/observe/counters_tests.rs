@@ -1,6 +1,8 @@
 use std::time::Duration;
 
-use quorate::peer::{Answer, ClientRequest, CloseReason, ReadLevel, Reply};
+use quorate::peer::{
+    Answer, ClientRequest, CloseReason, Deliveries, Delivery, ReadLevel, Reply, StorageDone, StorageTask,
+};
 use quorate::types::{Epoch, LeadershipId, LogEntry, Read, ServerId, SessionId, WallTime, WriteBatch};
 
 use super::*;
@@ -20,7 +22,7 @@ fn send_request(counters: &Counters, millis: u64, number: u64, tag: u64, request
 
 fn send_reply(counters: &Counters, millis: u64, number: u64, tag: u64) {
     let reply = Reply { client: client(number), tag, zxid: Zxid::ZERO, result: Ok(Answer::Done) };
-    counters.output(at(millis), &Output::Reply(reply));
+    counters.output(at(millis), &Output::Deliver(reply.client, Deliveries::One(Delivery::Reply(reply))));
 }
 
 fn read() -> Request {
@@ -39,7 +41,10 @@ fn latency_is_measured_per_request_even_if_replies_are_out_of_order() {
     assert_eq!((totals.reads.count(), totals.reads.sum()), (1, 2.0));
     assert_eq!((totals.updates.count(), totals.updates.sum()), (1, 40.0));
     assert_eq!(totals.outstanding, 1);
-    counters.output(at(50), &Output::Closed { client: client(2), reason: CloseReason::NotServing });
+    counters.output(
+        at(50),
+        &Output::Deliver(client(2), Deliveries::One(Delivery::Closed(CloseReason::NotServing))),
+    );
     assert_eq!(counters.totals().outstanding, 0, "requests of a closed connection are no longer outstanding");
     send_reply(&counters, 60, 2, 1);
     assert_eq!(counters.totals().reads.count(), 1);
@@ -56,10 +61,10 @@ fn log_sync_is_measured_until_durable_and_its_transactions_are_counted() {
     let batch = WriteBatch {
         ops: vec![LogOp::AcceptedEpoch(Epoch::new(1)), LogOp::Append(vec![entry(1), entry(2)])],
     };
-    counters.output(at(5), &Output::Persist { id: PersistId::FIRST, batch });
-    counters.input(at(6), &Input::Persisted(PersistId::FIRST.next()));
+    counters.output(at(5), &Output::Store(StorageTask::Write { id: PersistId::FIRST, batch }));
+    counters.input(at(6), &Input::Stored(StorageDone::Written(PersistId::FIRST.next())));
     assert_eq!(counters.totals().fsync.count(), 0, "the id of another batch does not end the measurement");
-    counters.input(at(9), &Input::Persisted(PersistId::FIRST));
+    counters.input(at(9), &Input::Stored(StorageDone::Written(PersistId::FIRST)));
     let totals = counters.totals();
     assert_eq!((totals.fsync.count(), totals.fsync.sum()), (1, 4.0));
     assert_eq!((totals.batch.count(), totals.batch.sum()), (1, 2.0));

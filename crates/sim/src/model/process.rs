@@ -5,8 +5,8 @@ use std::time::Duration;
 use hashbrown::HashMap;
 
 use quorate::peer::{
-    Answer, ClientRequest, Ensemble, Input, MemberChange, Message, Output, Peer, PeerConfig, PeerEvent,
-    Request, Role, SessionRequest,
+    Answer, ClientRequest, Deliveries, Delivery, Ensemble, Input, MemberChange, Message, Output, Peer,
+    PeerConfig, PeerEvent, Request, Role, SessionRequest, StorageDone, StorageTask,
 };
 use quorate::types::{
     Acl, ClientId, ClusterId, CreateMode, DiskState, Epoch, ErrorCode, Identity, Lane, LogEntry, LogOp,
@@ -220,7 +220,7 @@ impl Processes {
                     done = id;
                 }
                 let Some(id) = done.filter(|_| self.flaw.is_none()) else { return Ok(()) };
-                Some(Input::Persisted(id))
+                Some(Input::Stored(StorageDone::Written(id)))
             }
             Action::AdvanceClock(micros) => {
                 process.clock += Duration::from_micros(micros);
@@ -330,10 +330,10 @@ impl Processes {
     ) -> Result<Option<Input>, Violation> {
         let server = process.server;
         match output {
-            Output::Persist { id, batch } => {
+            Output::Store(StorageTask::Write { id, batch }) => {
                 process.enqueue(id, batch.ops);
                 if self.flaw == Some(PeerFlaw::PersistedTooEarly) {
-                    return Ok(Some(Input::Persisted(id)));
+                    return Ok(Some(Input::Stored(StorageDone::Written(id))));
                 }
             }
             // Reports of health may be lost. The order of their arrival would multiply the states.
@@ -342,20 +342,20 @@ impl Processes {
                 let number = self.intern(message);
                 step.sends.push((to.number(), lane, number));
             }
-            Output::ReadLog { after, .. } => {
+            Output::Store(StorageTask::ReadLog { after, .. }) => {
                 let entries = process.log.iter().filter(|entry| entry.zxid > after).cloned().collect();
-                return Ok(Some(Input::LogRead { after, entries }));
+                return Ok(Some(Input::Stored(StorageDone::LogRead { after, entries })));
             }
-            Output::ReadSnapshot { .. } | Output::SaveSnapshot(_) => {
+            Output::Store(StorageTask::ReadSnapshot { .. }) | Output::Store(StorageTask::SaveSnapshot(_)) => {
                 return Err(Violation::new(
                     "ModelSuffices",
                     format!("S{server} requests a snapshot, which the model does not support"),
                 ));
             }
-            Output::Connected(connected) => {
+            Output::Deliver(_, Deliveries::One(Delivery::Connected(connected))) => {
                 step.notices.push(ClientNotice::Attached(connected.client.number()))
             }
-            Output::Reply(reply) => {
+            Output::Deliver(_, Deliveries::One(Delivery::Reply(reply))) => {
                 let client = reply.client.number();
                 step.notices.push(match reply.result {
                     Ok(Answer::Written(_) | Answer::Found(_)) => ClientNotice::Done(client, reply.zxid),
@@ -370,14 +370,16 @@ impl Processes {
                     }
                 });
             }
-            Output::Closed { client, .. } => step.notices.push(ClientNotice::Closed(client.number())),
+            Output::Deliver(client, Deliveries::One(Delivery::Closed(_))) => {
+                step.notices.push(ClientNotice::Closed(client.number()))
+            }
             Output::Event(PeerEvent::PeerMisbehaved { peer, what }) => {
                 return Err(Violation::new(
                     "NobodyIsAccused",
                     format!("S{server} reports that S{peer} misbehaved: {what}"),
                 ));
             }
-            Output::Event(_) | Output::WatchEvents { .. } | Output::SetPeers(_) => {}
+            Output::Event(_) | Output::Store(_) | Output::Deliver(..) | Output::SetPeers(_) => {}
             Output::Halt(why) => return Err(Violation::new("NoServerHalts", format!("S{server}: {why}"))),
         }
         Ok(None)

@@ -6,10 +6,10 @@ use hashbrown::HashMap;
 
 use quorate::hooks;
 use quorate::types::{
-    DiskState, EnsembleId, Epoch, Lane, Lineage, LogEntry, LogOp, Membership, Recovered, SeededRng, ServerId,
-    Time, Voter, VoterList, Zxid,
+    DiskState, EnsembleId, Epoch, Lane, Lineage, LogEntry, LogOp, Membership, PersistId, Recovered,
+    SeededRng, ServerId, Time, Voter, VoterList, Zxid,
 };
-use quorate::zab::{Body, Ticket, Zab, ZabConfig, ZabEvent, ZabMessage, ZabOutput, ZabRole};
+use quorate::zab::{Body, Zab, ZabConfig, ZabEvent, ZabMessage, ZabOutput, ZabRole};
 
 use super::intern::Interner;
 use super::links::Links;
@@ -47,7 +47,7 @@ pub(super) struct Replica {
     membership: Membership,
     pub(super) log: Vec<LogEntry>,
     /// The pending writes, with appends split into single entries. Only the last part of a write carries its ticket.
-    writes: Vec<(Option<Ticket>, LogOp)>,
+    writes: Vec<(Option<PersistId>, LogOp)>,
     /// The number of entries that the process has applied.
     pub(super) applied: usize,
     starts: u64,
@@ -273,7 +273,7 @@ impl Replicas {
             match output {
                 // This disk forgets the commit point. All properties must hold even if a server knows as little as possible after a restart.
                 ZabOutput::Persist { op: LogOp::Committed(_), .. } => {}
-                ZabOutput::Persist { ticket, op } => {
+                ZabOutput::Persist { id: ticket, op } => {
                     if let LogOp::CurrentEpoch(epoch) = op
                         && replica.role() == ZabRole::Leader
                     {
@@ -328,7 +328,7 @@ impl Replicas {
     }
 
     /// Adds a write to the replica's pending writes.
-    fn enqueue(&self, replica: &mut Replica, ticket: Ticket, op: LogOp) {
+    fn enqueue(&self, replica: &mut Replica, ticket: PersistId, op: LogOp) {
         let mut parts = match op {
             LogOp::Append(entries) => {
                 entries.into_iter().map(|entry| (None, LogOp::Append(vec![entry]))).collect()

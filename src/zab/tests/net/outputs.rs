@@ -1,6 +1,7 @@
 //! Carries out the outputs of a server, and checks the invariants on the way.
 
 use super::*;
+use crate::types::PersistId;
 
 impl Net {
     pub(super) fn answer(&mut self, number: u64, answer: Answer) {
@@ -61,10 +62,10 @@ impl Net {
             let Some(zab) = server.zab.as_mut() else { return };
             let Some(output) = zab.poll_output() else { break };
             match output {
-                ZabOutput::Persist { ticket, op } => {
+                ZabOutput::Persist { id: ticket, op } => {
                     if matches!(op, LogOp::CurrentEpoch(_)) && zab.role() == ZabRole::Leader {
                         let LogOp::CurrentEpoch(epoch) = op else { continue };
-                        let is_other = |(.., op): &(Time, Ticket, LogOp)| {
+                        let is_other = |(.., op): &(Time, PersistId, LogOp)| {
                             matches!(op, LogOp::PurgeUpTo(_) | LogOp::Membership(_))
                         };
                         assert!(

@@ -2,7 +2,7 @@
 
 use quorate::codec;
 use quorate::consensus::{Role, StorageTask};
-use quorate::peer::{Message, Output, PeerEvent, Reply};
+use quorate::peer::{Deliveries, Delivery, Message, Output, PeerEvent, Reply};
 use quorate::types::{EntryKind, Epoch, LogOp, Transaction, Txn, Zxid};
 use quorate::zab::Body;
 
@@ -160,13 +160,19 @@ impl World {
 
     fn handle_output(&mut self, server: usize, output: Output) -> Verdict {
         match output {
-            Output::Connected(connected) => self.clients.handle_connected(&connected, self.clocks[server]),
-            Output::Reply(reply) => self.handle_reply(server, &reply)?,
-            Output::WatchEvents { client, events } => {
+            Output::Deliver(_, Deliveries::One(Delivery::Connected(connected))) => {
+                self.clients.handle_connected(&connected, self.clocks[server])
+            }
+            Output::Deliver(_, Deliveries::One(Delivery::Reply(reply))) => {
+                self.handle_reply(server, &reply)?
+            }
+            Output::Deliver(client, Deliveries::Events(events)) => {
                 self.events.push((Event::WatchFired, server));
                 self.clients.handle_events(client, &events)?;
             }
-            Output::Closed { client, reason } => self.clients.handle_closed(client, reason)?,
+            Output::Deliver(client, Deliveries::One(Delivery::Closed(reason))) => {
+                self.clients.handle_closed(client, reason)?
+            }
             Output::Halt(reason) => return Err(Invariant::NoFalseAlarm.violated(reason)),
             Output::Event(PeerEvent::SessionExpired { .. }) => self.events.push((Event::Expired, server)),
             Output::Event(event) if is_false_alarm(&event) => {

@@ -1,5 +1,5 @@
 use quorate::hooks::encode_active_sessions;
-use quorate::peer::{ClientRequest, Connected, Ensemble, Request};
+use quorate::peer::{ClientRequest, Connected, Deliveries, Delivery, Ensemble, Request};
 use quorate::types::{Epoch, Lane, Password, Zxid};
 use quorate::zab::LinkId;
 
@@ -30,7 +30,10 @@ impl Leader {
             timeout_millis: 2_000,
             resumed: false,
         };
-        leader.output(1_500, &Output::Connected(connected));
+        leader.output(
+            1_500,
+            &Output::Deliver(connected.client, Deliveries::One(Delivery::Connected(connected))),
+        );
         leader
     }
 

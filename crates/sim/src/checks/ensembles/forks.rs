@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorate::peer::{Input, Message, Output, PeerEvent, Role};
+use quorate::peer::{Input, Message, Output, PeerEvent, Role, StorageTask};
 use quorate::types::{Epoch, LogOp, ServerId, Zxid};
 use quorate::zab::{Body, LinkId, Promise, ZabMessage};
 
@@ -206,7 +206,7 @@ impl Knowledge {
 
 /// Returns the epoch that a server promises with this output.
 fn promised_epoch(output: &Output) -> Option<Epoch> {
-    let Output::Persist { batch, .. } = output else { return None };
+    let Output::Store(StorageTask::Write { batch, .. }) = output else { return None };
     batch.ops.iter().rev().find_map(|op| match op {
         LogOp::AcceptedEpoch(epoch) => Some(*epoch),
         _ => None,
@@ -220,7 +220,7 @@ fn begun_epoch(output: &Output) -> Option<Epoch> {
             message: Message::Zab(ZabMessage { body: Body::NewLeader { epoch, .. }, .. }),
             ..
         } => Some(*epoch),
-        Output::Persist { batch, .. } => batch.ops.iter().find_map(|op| match op {
+        Output::Store(StorageTask::Write { batch, .. }) => batch.ops.iter().find_map(|op| match op {
             LogOp::CurrentEpoch(epoch) => Some(*epoch),
             _ => None,
         }),
@@ -284,7 +284,7 @@ mod tests {
             VoterList::equal([leader, image, intact]);
         cluster.servers.entry(image).or_default().replacement = Some(Replacement::OlderImage);
         let batch = WriteBatch { ops: vec![LogOp::CurrentEpoch(epoch)] };
-        let begins = Output::Persist { id: PersistId::FIRST, batch };
+        let begins = Output::Store(StorageTask::Write { id: PersistId::FIRST, batch });
         for (learners, is_right) in [
             (vec![(image, at(4))], false),
             (vec![(image, at(5))], true),

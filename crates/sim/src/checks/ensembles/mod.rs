@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-use quorate::peer::{Answer, Input, Output, PeerEvent, Reply, Role};
+use quorate::peer::{Answer, Deliveries, Delivery, Input, Output, PeerEvent, Reply, Role, StorageTask};
 use quorate::types::{EnsembleId, Epoch, LogOp, Password, ServerId, Time, WriteBatch, Zxid};
 
 use crate::checks::{Checker, Cluster, CopyFacts, Coverage, Holders, Replacement};
@@ -122,7 +122,9 @@ impl Ensembles {
             self.checker.fail(Failure::Violated { at, invariant: "KnownImageHasNoVote", what });
         }
         match output {
-            Output::Connected(connected) if !connected.is_read_only() => {
+            Output::Deliver(_, Deliveries::One(Delivery::Connected(connected)))
+                if !connected.is_read_only() =>
+            {
                 let Some(ensemble) = self.ensemble_of(server) else { return };
                 if let Some(old) = self.of_session(connected.password).filter(|old| *old != ensemble) {
                     let what = format!("S{server} resumes a session of the ensemble {old} in {ensemble}");
@@ -140,10 +142,13 @@ impl Ensembles {
                 }
             }
             Output::Event(PeerEvent::Serving { epoch }) => self.serves(server, *epoch),
-            Output::Persist { batch, .. } => {
+            Output::Store(StorageTask::Write { batch, .. }) => {
                 self.state.lock().persists(server, self.ensemble_of(server), batch)
             }
-            Output::Reply(Reply { result: Ok(Answer::Written(_)), zxid, .. }) => {
+            Output::Deliver(
+                _,
+                Deliveries::One(Delivery::Reply(Reply { result: Ok(Answer::Written(_)), zxid, .. })),
+            ) => {
                 if let Err((invariant, what)) = self.acknowledges(at, server, *zxid) {
                     let what = format!("S{server} acknowledges {zxid}, {what}");
                     self.checker.fail_always(Failure::Violated { at, invariant, what });

@@ -21,7 +21,9 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 
 use quorate::client::{NodeData, SubtreeItem, WatchItem};
-use quorate::peer::{Answer, Input, Limits, Output, ReadLevel, Reply, Request, Status, WatchRequest};
+use quorate::peer::{
+    Answer, Deliveries, Delivery, Input, Limits, Output, ReadLevel, Reply, Request, Status, WatchRequest,
+};
 use quorate::types::{
     Caller, ClientId, Condition, Conditions, ErrorCode, Query, ReadResult, ServerId, SessionId, Time,
     WatchEvent, Write, ZnodePath, Zxid,
@@ -230,34 +232,36 @@ impl Oracle {
 
     pub(crate) fn output(&self, at: Time, server: ServerId, output: &Output, checker: &Checker) {
         match output {
-            Output::Reply(Reply { zxid, .. }) => checker.handle_event(at, server, &ServerEvent::Shown(*zxid)),
-            Output::WatchEvents { events, .. } => {
+            Output::Deliver(_, Deliveries::One(Delivery::Reply(Reply { zxid, .. }))) => {
+                checker.handle_event(at, server, &ServerEvent::Shown(*zxid))
+            }
+            Output::Deliver(_, Deliveries::Events(events)) => {
                 for WatchEvent { zxid, .. } in events.iter() {
                     checker.handle_event(at, server, &ServerEvent::Shown(*zxid));
                 }
             }
-            Output::Connected(_) | Output::Closed { .. } => {}
+            Output::Deliver(..) => {}
             _ => return,
         }
         self.check(at, server, checker, |replica, reference, cluster, owners, counters| {
             match output {
-                Output::Connected(connected) => {
+                Output::Deliver(_, Deliveries::One(Delivery::Connected(connected))) => {
                     if let Some(client) = replica.clients.get_mut(&connected.client) {
                         client.caller.session = connected.session;
                     }
                     return owners.session_given(server, connected.client, connected.session);
                 }
-                Output::Reply(reply) => {
+                Output::Deliver(_, Deliveries::One(Delivery::Reply(reply))) => {
                     let (replica, counters) = (&mut *replica, &mut *counters);
                     return replica.check_reply(server, reply, reference, cluster, counters);
                 }
-                Output::WatchEvents { client, events } => {
+                Output::Deliver(client, Deliveries::Events(events)) => {
                     for event in events.iter() {
                         counters.events += 1;
                         replica.check_event(server, *client, event, reference, cluster)?;
                     }
                 }
-                Output::Closed { client, .. } => {
+                Output::Deliver(client, Deliveries::One(Delivery::Closed(_))) => {
                     owners.disconnected(server, *client);
                     replica.forget(*client);
                 }

@@ -3,7 +3,7 @@ use bytes::Bytes;
 use crate::checks::SessionCheck;
 use quorate::codec;
 use quorate::node::Delivery;
-use quorate::peer::{ClientRequest, CloseReason, Connected, Role, SessionRequest};
+use quorate::peer::{ClientRequest, CloseReason, Connected, Deliveries, Role, SessionRequest};
 use quorate::types::{
     Acl, AclEntry, CreateMode, DiskState, EntryKind, Epoch, ErrorCode, Identity, LeadershipId, Lifetime,
     LogEntry, LogOp, Origin, Password, Permissions, Read, ReadResult, Recovered, Stat, Transaction, Txn,
@@ -50,7 +50,7 @@ impl Script {
         let password = Password::new([0; 16]);
         let session = session_of(1);
         let connected = Connected { client: CLIENT, session, password, timeout_millis, resumed: false };
-        script.output(&Output::Connected(connected));
+        script.output(&Output::Deliver(connected.client, Deliveries::One(Delivery::Connected(connected))));
         script.commits(2, create("/a"));
         script.expect_sound();
         script
@@ -109,12 +109,13 @@ impl Script {
 
     fn replies(&self, tag: u64, counter: u32, result: Result<Answer, ErrorCode>) {
         let result = result.map_err(Into::into);
-        self.output(&Output::Reply(Reply { client: CLIENT, tag, zxid: at(counter), result }));
+        let reply = Reply { client: CLIENT, tag, zxid: at(counter), result };
+        self.output(&Output::Deliver(CLIENT, Deliveries::One(Delivery::Reply(reply))));
     }
 
     fn notifies(&self, counter: u32, kind: WatchEventKind, path: &str) {
         let event = WatchEvent { zxid: at(counter), kind, path: path.parse().unwrap() };
-        self.output(&Output::WatchEvents { client: CLIENT, events: [event].into() });
+        self.output(&Output::Deliver(CLIENT, Deliveries::Events([event].into())));
     }
 
     fn output(&self, output: &Output) {
@@ -269,7 +270,12 @@ fn scn_64_write_that_did_not_come_through_the_owner_is_found() {
     let request = SessionRequest { resume, timeout_millis, last_seen, identities, accepts_read_only: false };
     script.oracle.input(new.0, &Input::Connect(new.1, request));
     let connected = Connected { client: new.1, session, password, timeout_millis, resumed: true };
-    script.oracle.output(Time::ZERO, new.0, &Output::Connected(connected), &script.checker);
+    script.oracle.output(
+        Time::ZERO,
+        new.0,
+        &Output::Deliver(connected.client, Deliveries::One(Delivery::Connected(connected))),
+        &script.checker,
+    );
     script.commits_through(3, Some(old), create("/late"));
     script.commits_through(4, Some(new), create("/b"));
     script.expect_sound();
@@ -467,7 +473,7 @@ fn watch_event_for_an_unknown_client_is_found() {
     let script = Script::new();
     script.commits(3, set("/a", 1));
     let event = WatchEvent { zxid: at(3), kind: WatchEventKind::DataChanged, path: "/a".parse().unwrap() };
-    script.output(&Output::WatchEvents { client: ClientId::new(2), events: [event].into() });
+    script.output(&Output::Deliver(ClientId::new(2), Deliveries::Events([event].into())));
     script.expect_violation("WatchHasCause");
 }
 

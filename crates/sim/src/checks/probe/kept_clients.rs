@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorate::hooks::is_repair;
-use quorate::peer::{Answer, Input, Message, Output, Request, Status};
+use quorate::peer::{Answer, Deliveries, Delivery, Input, Message, Output, Request, Status};
 use quorate::types::{ClientId, ServerId};
 use quorate::zab::{Body, SyncMode};
 
@@ -48,9 +48,11 @@ impl KeptClients {
 
     pub(super) fn output(&mut self, output: &Output, coverage: &Coverage) {
         match output {
-            Output::Connected(connected) => drop(self.clients.insert(connected.client, BTreeSet::new())),
-            Output::Closed { client, .. } => self.remove(*client),
-            Output::Reply(reply) => {
+            Output::Deliver(_, Deliveries::One(Delivery::Connected(connected))) => {
+                drop(self.clients.insert(connected.client, BTreeSet::new()))
+            }
+            Output::Deliver(client, Deliveries::One(Delivery::Closed(_))) => self.remove(*client),
+            Output::Deliver(_, Deliveries::One(Delivery::Reply(reply))) => {
                 if let Some(writes) = self.clients.get_mut(&reply.client) {
                     writes.remove(&reply.tag);
                 }
