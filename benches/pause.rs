@@ -13,6 +13,7 @@ mod pauses;
 use std::time::Duration;
 
 use bytes::Bytes;
+use quorate::hooks::peer_without_records;
 use quorate::peer::{
     ClientRequest, Deliveries, Delivery, Ensemble, Input, Output, Peer, PeerConfig, PeerEvent, Request,
     SessionRequest, StateRestore, StorageDone, StorageTask,
@@ -125,7 +126,7 @@ impl Server {
             log: Vec::new(),
             disk_state: DiskState::Intact,
         };
-        let peer = Peer::new(config.clone(), recovered, None, now).expect("the configuration is valid");
+        let peer = peer_without_records(config.clone(), recovered, now).expect("the configuration is valid");
         let mut server =
             Self { config, peer, now, tag: 0, unanswered: 0, chunk: None, snapshot: Vec::new(), saved: None };
         for _ in 0..100 {

@@ -96,7 +96,7 @@ impl Server {
         let mut config = PeerConfig::new(ClusterId::new(1), id, members, seed);
         config.set_machines(Machines::new().with::<Values>("values"));
         let recovered = block_on(disk.recover()).expect("the storage works");
-        let peer = Peer::new(config, recovered, None, now).expect("the configuration is valid");
+        let peer = Peer::new(config, recovered, now).expect("the configuration is valid");
         Self { peer, disk, costs: Costs::default() }
     }
 

@@ -6,8 +6,7 @@ use std::error::Error;
 
 use futures::FutureExt as _;
 use quorate::peer::{
-    ClientRequest, Deliveries, Delivery, Ensemble, Input, Output, Peer, PeerConfig, Records, Request,
-    SessionRequest,
+    ClientRequest, Deliveries, Delivery, Ensemble, Input, Output, Peer, PeerConfig, Request, SessionRequest,
 };
 use quorate::storage::{MemoryStorage, Storage, perform};
 use quorate::types::{ClientId, Now, Write};
@@ -70,8 +69,7 @@ impl Host {
         config.set_founds_when_all_are_new(true);
         let disk = self.disks.entry(id).or_default();
         let recovered = at_once(disk.recover())??;
-        let records = Records::new(at_once(disk.acknowledged())?, None, disk.location());
-        self.peers.insert(id, Peer::with_records(config, recovered, records, self.now)?);
+        self.peers.insert(id, Peer::new(config, recovered, self.now)?);
         self.carry_out(id)
     }
 
@@ -116,10 +114,6 @@ impl Host {
                 Output::Halt(reason) => return Err(reason.into()),
                 _ => {}
             }
-        }
-        // With this record, a start notices a log that has lost its end. Saving it once a second is enough.
-        if let Some(record) = peer.acknowledged() {
-            at_once(disk.save_acknowledged(record))??;
         }
         Ok(())
     }

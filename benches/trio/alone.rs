@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
+use quorate::hooks::peer_without_records;
 use quorate::peer::{
     Answer, ClientRequest, Deliveries, Delivery, Ensemble, Input, Limits, Output, Peer, PeerConfig,
     ReadLevel, Request, SessionRequest, StorageDone, StorageTask,
@@ -66,7 +67,7 @@ impl SingleServer {
         let id = ServerId::new(1);
         let mut config = PeerConfig::new(ClusterId::new(1), id, Ensemble::majority([id]), [7; 32]);
         config.limits = limits;
-        let peer = Peer::new(config, recovered, None, now).expect("the configuration is valid");
+        let peer = peer_without_records(config, recovered, now).expect("the configuration is valid");
         let (finished, answers, largest) = (VecDeque::new(), BTreeMap::new(), Step::default());
         let mut server = Self {
             peer,

@@ -6,6 +6,7 @@ mod io;
 use std::hint::black_box;
 
 use bytes::Bytes;
+use quorate::hooks::peer_without_records;
 use quorate::peer::{
     ClientRequest, Deliveries, Delivery, Ensemble, Input, Output, Peer, PeerConfig, Request, SessionRequest,
     StorageDone, StorageTask,
@@ -60,7 +61,7 @@ impl Trio {
                 log: Vec::new(),
                 disk_state: DiskState::Intact,
             };
-            Peer::new(config, recovered, None, now).expect("the configuration is valid")
+            peer_without_records(config, recovered, now).expect("the configuration is valid")
         };
         let peers = ids.map(peer).into();
         let io = ids.into_iter().filter(|_| is_whole).map(Io::new).collect();

@@ -4,6 +4,7 @@ use std::fs;
 
 use bytes::Bytes;
 use futures::executor::block_on;
+use quorate::hooks::{peer_without_records};
 use quorate::peer::{StorageDone, StorageTask, Ensemble, Input, Message, Output, Peer, PeerConfig};
 use quorate::storage::{FileStorage, FileStorageOptions, IfEmpty, RecoveryPolicy, Storage as _};
 use quorate::types::{DiskState, LeadershipId, LogEntry, LogOp, Recovered, WriteBatch};
@@ -34,7 +35,7 @@ pub(crate) fn peer_message(mut input: &[u8]) {
         disk_state: DiskState::Intact,
     };
     let mut now = Now { time: Time::ZERO, wall: WallTime::from_millis(1) };
-    let mut peer = Peer::new(config, blank, None, now).expect("a blank server can start");
+    let mut peer = peer_without_records(config, blank, now).expect("a blank server can start");
     drain(&mut peer, now);
     while let [from, len, rest @ ..] = input {
         let (message, rest) = rest.split_at(usize::from(*len).min(rest.len()));

@@ -1,22 +1,59 @@
-//! The record of acknowledgements, for a host to keep across restarts.
+//! The record of acknowledgements, which the storage keeps across restarts.
 //!
 //! A leader compares the other voters' histories with it; see `zab/leader/restored_disks`. A server that starts compares its own log
 //! with it, because a log cannot show that its end is missing.
 
 use std::collections::BTreeMap;
+use std::fmt;
+use std::time::Duration;
 
 use bytes::Bytes;
 
 use crate::codec;
-use crate::types::{EnsembleId, Recovered, ServerId, Zxid};
+use crate::load::Throttle;
+use crate::types::{EnsembleId, Recovered, ServerId, Time, Zxid};
 use crate::zab::Zab;
 
 type Record = (EnsembleId, BTreeMap<ServerId, Zxid>);
 
+/// The shortest time between two saves. After a power cut, the record lacks the acknowledgements of about this long.
+const INTERVAL: Duration = Duration::from_secs(1);
+
+/// The last record that was passed to the storage.
+#[derive(Default)]
+pub(super) struct SavedRecord {
+    record: Option<Bytes>,
+    saves: Throttle,
+}
+
+impl SavedRecord {
+    /// Returns the record to save, if the interval is over and the record has changed.
+    #[inline]
+    pub(super) fn poll(&mut self, now: Time, zab: &Zab) -> Option<Bytes> {
+        if !self.saves.allows(now, INTERVAL) {
+            return None;
+        }
+        let record = encode(zab).filter(|record| self.record.as_ref() != Some(record))?;
+        Some(self.record.insert(record).clone())
+    }
+
+    /// Lets the next save come immediately.
+    pub(super) fn end_interval(&mut self) {
+        self.saves = Throttle::default();
+    }
+}
+
+/// Shows no fields. They never influence the protocol, and the model checker tells the states of a server apart by this output.
+impl fmt::Debug for SavedRecord {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("SavedRecord").finish_non_exhaustive()
+    }
+}
+
 /// Returns the committed entry that `server` has acknowledged by its own record, if its log ends before that entry.
 ///
 /// An empty storage no longer knows its ensemble, so any record shows a loss.
-pub(crate) fn lost_entry(record: &[u8], server: ServerId, recovered: &Recovered) -> Option<Zxid> {
+pub(super) fn lost_entry(record: &[u8], server: ServerId, recovered: &Recovered) -> Option<Zxid> {
     let (ensemble, voters) = codec::decode::<Record>(record).ok()?;
     let own = voters.get(&server).copied();
     match recovered.membership.ensemble {

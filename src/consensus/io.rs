@@ -127,6 +127,20 @@ pub enum ConsensusError {
         "the storage returned no entries after {0}, although it reported them as committed; test it with the conformance suite"
     )]
     LogGap(Zxid),
+    /// The log of the only voter ends before an entry that this server has delivered. All intact entries are unchanged.
+    #[error(
+        "committed entries are lost: the log in {location} ends at {tip}, but this server has acknowledged {acknowledged}, and there is no \
+         other voter. Check the disk. To continue without those entries, delete the file `acknowledged`"
+    )]
+    #[non_exhaustive]
+    WritesLost {
+        /// Where the storage is.
+        location: String,
+        /// The end of the log.
+        tip: Zxid,
+        /// The last entry that the server has recorded as acknowledged.
+        acknowledged: Zxid,
+    },
     /// The quorum's history conflicts with this server's.
     #[error("{0}. {CONFLICT_HELP}")]
     Conflict(Conflict),

@@ -11,6 +11,7 @@
 // | `view` | what `founding` and `health` may know about their server |
 // | `persist_queue` | batches the writes to the log |
 // | `acknowledged` | the record by which a leader recognises an older disk image |
+// | `records` | what a start concludes from that record |
 // | `voter_request` | when a `Consensus` starts a requested membership change |
 // | `loading` | the reads at the start; a `Peer` makes the same |
 // | `restoring`, `running`, `snapshots` | a `Consensus` while it reads its storage, and afterwards |
@@ -25,6 +26,7 @@ mod logging;
 mod persist_queue;
 mod problem;
 mod protocol;
+mod records;
 mod restoring;
 mod role;
 mod running;
@@ -45,12 +47,12 @@ use crate::zab::{MAX_PAYLOAD_LEN, Zab};
 use restoring::Restoring;
 use running::Running;
 
-pub(crate) use acknowledged::lost_entry;
 pub(crate) use founding::{Founders, FoundingPolicy, epoch_by_clock, other_voters};
 pub(crate) use health::is_about_health;
 pub(crate) use io::Content;
 pub(crate) use loading::{Gap, Loaded, Loading};
 pub(crate) use protocol::{Fatal, Notice, Notices, Protocol, ProtocolConfig, loss_to_report};
+pub(crate) use records::{LostWrites, Records};
 
 pub use config::ConsensusConfig;
 pub use io::{ConsensusError, ConsensusInput, ConsensusMessage, ConsensusOutput, ProposalError};
@@ -108,12 +110,11 @@ impl Consensus {
     /// Returns an error if the configuration is invalid.
     pub fn new(config: ConsensusConfig, recovered: Recovered, now: Now) -> Result<Self, ConsensusError> {
         config.validate()?;
-        let loading = Stage::Loading(Box::new(Restoring::new(config, recovered)));
-        let mut consensus = Self { stage: loading, outputs: VecDeque::new() };
+        let loading = Restoring::new(config, recovered);
+        let mut outputs = VecDeque::new();
+        loading.announce(&mut outputs);
+        let mut consensus = Self { stage: Stage::Loading(Box::new(loading)), outputs };
         consensus.continue_loading(now);
-        if let Stage::Loading(loading) = &consensus.stage {
-            loading.announce(&mut consensus.outputs);
-        }
         Ok(consensus)
     }
 
@@ -122,7 +123,7 @@ impl Consensus {
     pub fn handle_input(&mut self, now: Now, input: ConsensusInput) {
         let result = match (&mut self.stage, input) {
             (Stage::Running(running), input) => return running.handle_input(now, input, &mut self.outputs),
-            (Stage::Loading(loading), ConsensusInput::Stored(done)) => {
+            (Stage::Loading(loading), ConsensusInput::Stored(done)) if loading.awaits(&done) => {
                 loading.handle(done, &mut self.outputs)
             }
             (Stage::Loading(loading), ConsensusInput::Message { from, message }) => {

@@ -22,6 +22,7 @@ use crate::types::{
 };
 use crate::zab::{Conflict, JoinRefusal, StepDownReason, Zab, ZabConfig, ZabMessage, ZabRole};
 
+use super::acknowledged::SavedRecord;
 use super::founding::{Founding, FoundingPolicy};
 use super::health::Health;
 use super::persist_queue::PersistQueue;
@@ -46,6 +47,7 @@ pub(crate) struct Protocol {
     loss_at_start: Option<String>,
     highest_level: u16,
     writes: PersistQueue,
+    saved_record: SavedRecord,
 }
 
 /// The facts about this server that belong to none of the four parts.
@@ -137,6 +139,7 @@ impl Protocol {
             wants_election: true,
             loss_at_start,
             writes: PersistQueue::new(),
+            saved_record: SavedRecord::default(),
         }
     }
 
@@ -389,6 +392,7 @@ impl Protocol {
 
     /// Gives up the role permanently, because the host stops the server. A leader names a successor if it can.
     pub(crate) fn stop(&mut self, now: Time, notices: &mut Notices) {
+        self.saved_record.end_interval();
         if self.hand_over(now).is_none() {
             self.zab.step_down(now);
         }

@@ -5,18 +5,24 @@ use std::collections::VecDeque;
 use bytes::BytesMut;
 
 use crate::election::Notification;
-use crate::types::{Lane, Lineage, LogEntry, Now, Recovered, ServerId, Zxid};
+use crate::types::{Lane, Lineage, LogEntry, Now, Recovered, SeededRng, ServerId, Zxid};
 
 use super::io::Content;
 use super::loading::{Gap, Loaded, Loading};
 use super::running::Running;
 use super::snapshots::{self, CHUNK_LEN};
-use super::{ConsensusConfig, ConsensusError, ConsensusMessage, ConsensusOutput, StorageDone, StorageTask};
+use super::{
+    ConsensusConfig, ConsensusError, ConsensusMessage, ConsensusOutput, LostWrites, Protocol, Records,
+    StorageDone, StorageTask,
+};
 
 #[derive(Debug)]
 pub(super) struct Restoring {
     config: ConsensusConfig,
     recovered: Recovered,
+    /// `None` until they are read.
+    records: Option<Records>,
+    has_lost_writes: bool,
     loading: Loading,
     /// The bytes of the snapshot so far.
     snapshot: BytesMut,
@@ -29,6 +35,8 @@ pub(super) struct Restoring {
 impl Restoring {
     pub(super) fn new(config: ConsensusConfig, recovered: Recovered) -> Self {
         Self {
+            records: None,
+            has_lost_writes: false,
             loading: Loading::new(config.server, &recovered, CHUNK_LEN, recovered.prev_log_zxid()),
             config,
             recovered,
@@ -40,7 +48,16 @@ impl Restoring {
     }
 
     pub(super) fn next_read(&self) -> Option<StorageTask> {
-        self.loading.next_read()
+        if self.records.is_none() { Some(StorageTask::ReadRecords) } else { self.loading.next_read() }
+    }
+
+    /// Returns whether `done` is the kind of result that the open read has.
+    pub(super) const fn awaits(&self, done: &StorageDone) -> bool {
+        match done {
+            StorageDone::RecordsRead { .. } => self.records.is_none(),
+            StorageDone::LogRead { .. } | StorageDone::SnapshotRead { .. } => self.records.is_some(),
+            _ => false,
+        }
     }
 
     /// Notifies all members that this server has data.
@@ -69,6 +86,9 @@ impl Restoring {
         done: StorageDone,
         outputs: &mut VecDeque<ConsensusOutput>,
     ) -> Result<(), ConsensusError> {
+        if let StorageDone::RecordsRead { acknowledged, last_stop, location } = done {
+            return self.check_log(Records { acknowledged, last_stop, location });
+        }
         match self.loading.handle(done) {
             Ok(Loaded::Chunk(chunk)) => {
                 self.snapshot.extend_from_slice(&chunk.bytes);
@@ -81,7 +101,29 @@ impl Restoring {
     }
 
     pub(super) fn finish(self, now: Now) -> Running {
-        Running::new(&self.config, self.recovered, self.lineage, self.replayed, now)
+        let mut config = self.config.protocol();
+        config.founding.has_lost_writes = self.has_lost_writes;
+        let protocol =
+            Protocol::new(config, self.recovered, self.lineage, &mut SeededRng::new(self.config.seed));
+        let mut running = Running::new(&self.config, protocol, self.replayed, now);
+        if let Some(record) = self.records.and_then(|records| records.acknowledged) {
+            running.protocol.restore_acknowledged(&record);
+        }
+        running
+    }
+
+    fn check_log(&mut self, records: Records) -> Result<(), ConsensusError> {
+        let server = self.config.server;
+        let is_only_voter = self.config.voters.iter().all(|voter| voter.server == server);
+        self.has_lost_writes = records.check_log(server, is_only_voter, &mut self.recovered).map_err(
+            |LostWrites { location, tip, acknowledged }| ConsensusError::WritesLost {
+                location,
+                tip,
+                acknowledged,
+            },
+        )?;
+        self.records = Some(records);
+        Ok(())
     }
 
     fn restore(&mut self, zxid: Zxid, outputs: &mut VecDeque<ConsensusOutput>) -> Result<(), ConsensusError> {

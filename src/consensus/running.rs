@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use crate::load::{Load, Window, limits};
-use crate::types::{Lane, Lineage, Now, Recovered, SeededRng, ServerId, Time, VoterList, Zxid};
+use crate::types::{Lane, Now, ServerId, Time, VoterList, Zxid};
 use crate::zab::{ForwardError, MAX_PAYLOAD_LEN, ZabOutput};
 
 use super::health::is_about_health;
@@ -39,15 +39,7 @@ pub(super) struct Running {
 }
 
 impl Running {
-    pub(super) fn new(
-        config: &ConsensusConfig,
-        recovered: Recovered,
-        lineage: Lineage,
-        replayed: u64,
-        now: Now,
-    ) -> Self {
-        let mut protocol =
-            Protocol::new(config.protocol(), recovered, lineage, &mut SeededRng::new(config.seed));
+    pub(super) fn new(config: &ConsensusConfig, mut protocol: Protocol, replayed: u64, now: Now) -> Self {
         protocol.set_members(with_voters(&protocol, config.members()), &[]);
         protocol.start(now.time);
         Self {
@@ -79,6 +71,11 @@ impl Running {
             ConsensusInput::Stored(StorageDone::SnapshotSaved { zxid, offset, is_saved }) => {
                 self.snapshots.handle_saved(now, protocol, (zxid, offset), is_saved, outputs);
             }
+            ConsensusInput::Stored(
+                StorageDone::RecordsRead { .. }
+                | StorageDone::AcknowledgedSaved
+                | StorageDone::LastStopSaved(_),
+            ) => {}
             ConsensusInput::Snapshot { zxid, state } => self.snapshots.handle_state(zxid, &state),
             ConsensusInput::PeerGone(peer) => protocol.handle_peer_gone(now, peer),
             ConsensusInput::SetMembers(members) => {
@@ -153,6 +150,8 @@ impl Running {
                 outputs.push_back(ConsensusOutput::Store(StorageTask::Write { id, batch }));
             } else if let Some(output) = self.snapshots.poll(now, &mut self.protocol) {
                 outputs.push_back(output);
+            } else if let Some(task) = self.protocol.poll_acknowledged(now) {
+                outputs.push_back(ConsensusOutput::Store(task));
             } else if !self.protocol.begin_election(now)
                 && !self.follow_voters(outputs)
                 && !self.start_voter_change()

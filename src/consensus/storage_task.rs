@@ -1,3 +1,5 @@
+use bytes::Bytes;
+
 use crate::types::{LogEntry, PersistId, ServerId, SnapshotChunk, WriteBatch, Zxid};
 
 /// A call to the [`Storage`](crate::storage::Storage). [`storage::perform`](crate::storage::perform) carries it out.
@@ -34,6 +36,12 @@ pub enum StorageTask {
     },
     /// Save the next chunk of a snapshot.
     SaveSnapshot(SnapshotChunk),
+    /// Read the records that the storage keeps beside its log. This is the first task of each start.
+    ReadRecords,
+    /// Replace the [record of acknowledgements](crate::storage::Storage::save_acknowledged), by which a start notices a log that has lost its end.
+    SaveAcknowledged(Bytes),
+    /// Replace the [record of the state machines](crate::storage::Storage::save_last_stop), by which a start notices a changed `apply`.
+    SaveLastStop(Bytes),
 }
 
 /// The result of a [`StorageTask`].
@@ -65,4 +73,17 @@ pub enum StorageDone {
         /// Whether it was saved. If not, the storage has dropped the unfinished snapshot.
         is_saved: bool,
     },
+    /// The records were read.
+    RecordsRead {
+        /// The last saved [record of acknowledgements](crate::storage::Storage::acknowledged).
+        acknowledged: Option<Bytes>,
+        /// The last saved [record of the state machines](crate::storage::Storage::last_stop).
+        last_stop: Option<Bytes>,
+        /// Where the storage is, for messages.
+        location: String,
+    },
+    /// The attempt to save the record of acknowledgements has ended. A failure needs no report, because an older record is safe.
+    AcknowledgedSaved,
+    /// The attempt to save the record of the state machines has ended, with the cause if it has failed.
+    LastStopSaved(Result<(), String>),
 }

@@ -261,7 +261,7 @@ fn new_majority_founds_nothing_while_a_server_loads_its_data() {
     (1..=3).for_each(|number| net.crash(sid(number)));
     net.start(sid(1));
     net.step();
-    // The read of the snapshot never ends, and the first claims are lost.
+    // The first read never ends, and the first claims are lost.
     net.events.clear();
     for server in [2, 3].map(sid) {
         net.host(server).storage = MemoryStorage::new();
@@ -474,6 +474,24 @@ fn server_whose_storage_contradicts_itself_does_not_lead() {
     let end = net.now + Duration::from_secs(10);
     net.run_until("ten seconds", |net| net.now > end || net.leader().is_some());
     assert_eq!(net.leader(), None);
+}
+
+#[test]
+fn lone_server_halts_if_its_log_has_lost_delivered_entries() {
+    let mut net = Net::new(1, 1, 1);
+    net.commit(sid(1));
+    let short = net.host(sid(1)).storage.recover().now_or_never().unwrap().unwrap();
+    net.commit(sid(1));
+    let end = net.now + Duration::from_secs(2);
+    net.run_until("the record", |net| net.now > end);
+
+    let mut consensus =
+        Consensus::new(ConsensusConfig::new(sid(1), [sid(1)], [2; 32]), short, net.now()).unwrap();
+    let Some(ConsensusOutput::Store(read)) = consensus.poll_output() else { panic!("it reads no records") };
+    let records = perform(&net.host(sid(1)).storage, read).now_or_never().unwrap().unwrap();
+    consensus.handle_input(net.now(), ConsensusInput::Stored(records));
+    let output = consensus.poll_output();
+    assert!(matches!(output, Some(ConsensusOutput::Halt(ConsensusError::WritesLost { .. }))), "{output:?}");
 }
 
 #[test]

@@ -76,6 +76,7 @@ impl From<Halt> for NodeError {
             Halt::Restore { zxid, cause } => Self::Restore { zxid, cause },
             Halt::SnapshotGap { zxid, offset } => Self::SnapshotGap { zxid, offset },
             Halt::LogGap { after } => Self::LogGap { after },
+            Halt::NotStarted(error) => error.into(),
             why => Self::Halted(why),
         }
     }

@@ -74,3 +74,7 @@ pub(super) fn members_differ(server: ServerId, members: &Ensemble) {
          current membership (the `members` field) into this server's configuration"
     );
 }
+
+pub(super) fn record_not_saved(server: ServerId, cause: &str) {
+    tracing::warn!(%server, "the record of the state machines could not be saved, so a start after a crash cannot verify them: {cause}");
+}

@@ -5,17 +5,19 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use crate::consensus::{Gap, Loaded, Loading, StorageDone, other_voters};
+use bytes::Bytes;
+
+use crate::consensus::{Gap, Loaded, Loading, LostWrites, Records, StorageDone, StorageTask, other_voters};
 use crate::election::Notification;
 use crate::machine::LastStop;
 use crate::tree::DecodedNode;
-use crate::types::{DiskState, Epoch, LogEntry, Membership, Now, Recovered, ServerId, Zxid};
+use crate::types::{DiskState, EnsembleId, Epoch, LogEntry, Membership, Now, Recovered, ServerId, Zxid};
 
 use super::state::NodeRecords;
 use super::steps::DecodedEntries;
 use super::{
-    CloseReason, Halt, Input, Message, Output, Peer, PeerConfig, PeerError, Records, ReplicatedState,
-    RestoreError, StateRestore, logging, machines,
+    CloseReason, Halt, Input, Message, Output, Peer, PeerConfig, PeerError, ReplicatedState, RestoreError,
+    StateRestore, logging, machines,
 };
 
 /// Decodes a part of a snapshot or of the log, on any thread; see [`Peer::poll_decoding`].
@@ -62,11 +64,17 @@ impl Decoding {
 
 #[derive(Debug)]
 pub(super) struct Start {
+    /// What the storage has recovered, until its records are read.
+    unchecked: Option<Recovered>,
+    pub(super) ensemble: Option<EnsembleId>,
+    pub(super) newest_snapshot: Option<Zxid>,
     loading: Loading,
-    is_reading: bool,
+    open: Option<OpenTask>,
     /// The snapshot in progress, and what the protocol starts from.
     snapshot: Option<(StateRestore, Recovered)>,
-    pub(super) records: Records,
+    records: Records,
+    /// The record of acknowledgements to save, if the storage has none.
+    placeholder: Option<Bytes>,
     last_stop: Option<LastStop>,
     /// The machines that differed from that record.
     differing: Vec<String>,
@@ -82,6 +90,14 @@ pub(super) struct Start {
     pub(super) outputs: VecDeque<Output>,
 }
 
+/// The task whose result a start waits for.
+#[derive(Clone, Copy, Debug)]
+enum OpenTask {
+    Records,
+    Data,
+    Placeholder,
+}
+
 impl Start {
     fn claim(&mut self, to: ServerId) {
         if let Some(ensemble) = self.loading.claim_for(to) {
@@ -95,7 +111,6 @@ impl Start {
     }
 
     fn handle_read(&mut self, done: StorageDone) -> Result<(), Halt> {
-        self.is_reading = false;
         let (len, part) = match (self.loading.handle(done), &mut self.snapshot) {
             (Ok(Loaded::Chunk(chunk)), Some((restore, _))) => {
                 let nodes = restore.split(&chunk).map_err(|cause| unrestorable(chunk.zxid, cause))?;
@@ -134,79 +149,80 @@ impl Start {
 
 /// # Start
 impl Peer {
-    /// Creates a peer from what its storage has recovered. Its first outputs read the snapshot and the log. Then it looks for a leader.
-    ///
-    /// `state` is `None`, unless you have already restored the newest snapshot with a [`StateRestore`]. With a storage that keeps
-    /// [`Records`], call [`with_records`](Self::with_records) instead.
+    /// Creates a peer from what its storage has recovered. Its first outputs read the records, the snapshot and the log. Then it looks for a
+    /// leader.
     ///
     /// # Errors
     ///
-    /// Returns an error if the configuration is invalid or contradicts the data, or if `state` does not match the snapshot.
-    pub fn new(
-        config: PeerConfig,
-        recovered: Recovered,
-        state: Option<ReplicatedState>,
-        now: Now,
-    ) -> Result<Self, PeerError> {
-        Self::begin(config, recovered, state, Records::default(), now)
-    }
-
-    /// Like [`new`](Self::new), but also checks the data against the records that the host has saved.
-    ///
-    /// # Errors
-    ///
-    /// Returns an error if the configuration is invalid or contradicts the data, or if the only voter has lost acknowledged writes.
-    pub fn with_records(
-        mut config: PeerConfig,
-        recovered: Recovered,
-        records: Records,
-        now: Now,
-    ) -> Result<Self, PeerError> {
-        config.founding.lacks_record = records.lacks_acknowledged(&recovered);
-        Self::begin(config, recovered, None, records, now)
-    }
-
-    fn begin(
-        mut config: PeerConfig,
-        mut recovered: Recovered,
-        state: Option<ReplicatedState>,
-        records: Records,
-        now: Now,
-    ) -> Result<Self, PeerError> {
+    /// Returns an error if the configuration is invalid or contradicts the data.
+    pub fn new(config: PeerConfig, recovered: Recovered, now: Now) -> Result<Self, PeerError> {
         config.validate()?;
-        records.check_log(&mut config, &mut recovered)?;
-        logging::start(&config, &recovered);
-        let last_stop = if config.machines.is_empty() { None } else { records.last_stop.as_ref() };
-        let last_stop = last_stop.and_then(|record| LastStop::decode(record, &recovered));
-        let replay_to = last_stop.as_ref().map_or(recovered.prev_log_zxid(), |stop| stop.zxid);
-        if last_stop.is_some() {
-            // A busy server stops without storing its commit point, but it has applied only committed entries.
-            recovered.committed = recovered.committed.max(replay_to);
+        let others = other_voters(config.server, &recovered.membership);
+        if config.standalone && !others.is_empty() {
+            return Err(PeerError::NotAlone(others));
         }
-        check(&config, &recovered, state.as_ref())?;
-        let last = replay_to.max(recovered.prev_log_zxid());
-        let mut start = Box::new(Start {
-            loading: Loading::new(config.server, &recovered, config.limits.snapshot_chunk, last),
-            is_reading: false,
+        let mut start = Start {
+            ensemble: recovered.membership.ensemble,
+            newest_snapshot: recovered.snapshot,
+            loading: Loading::new(
+                config.server,
+                &recovered,
+                config.limits.snapshot_chunk,
+                recovered.prev_log_zxid(),
+            ),
+            unchecked: Some(recovered),
+            open: None,
             snapshot: None,
-            records,
-            last_stop,
+            records: Records::default(),
+            placeholder: None,
+            last_stop: None,
             differing: Vec::new(),
             undecoded: VecDeque::new(),
             decoded: BTreeMap::new(),
             parts_read: 0,
             parts_applied: 0,
             votes: BTreeMap::new(),
-            outputs: VecDeque::new(),
-        });
+            outputs: config.first_addresses().map(Output::SetPeers).into_iter().collect(),
+        };
         config.ensemble.members().for_each(|(server, _)| start.claim(server));
-        if recovered.snapshot.is_some() && state.is_none() {
-            start.snapshot = Some((StateRestore::new(&config), recovered));
-            return Ok(Self { start: Some(start), ..Self::assemble(config, blank(), None, now) });
+        Ok(Self { start: Some(Box::new(start)), ..Self::assemble(config, blank(), None, now) })
+    }
+
+    /// Checks the data against its records, and begins to load it.
+    fn handle_records(&mut self, records: Records) -> Result<(), PeerError> {
+        let Some(start) = &mut self.start else { return Ok(()) };
+        let Some(mut recovered) = start.unchecked.take() else { return Ok(()) };
+        let config = &mut self.core.config;
+        config.founding.lacks_record = records.lacks_acknowledged(&recovered);
+        start.placeholder = records.placeholder(&recovered);
+        let server = config.server;
+        let is_only_voter =
+            config.ensemble.members().all(|(other, member)| other == server || !member.voting);
+        config.founding.has_lost_writes = records.check_log(server, is_only_voter, &mut recovered).map_err(
+            |LostWrites { location, tip, acknowledged }| PeerError::WritesLost {
+                location,
+                tip,
+                acknowledged,
+            },
+        )?;
+        logging::start(config, &recovered);
+        let last_stop = if config.machines.is_empty() { None } else { records.last_stop.as_ref() };
+        start.last_stop = last_stop.and_then(|record| LastStop::decode(record, &recovered));
+        let replay_to = start.last_stop.as_ref().map_or(recovered.prev_log_zxid(), |stop| stop.zxid);
+        if start.last_stop.is_some() {
+            // A busy server stops without storing its commit point, but it has applied only committed entries.
+            recovered.committed = recovered.committed.max(replay_to);
         }
-        let mut peer = Self::assemble(config, recovered, state, now);
-        peer.begin_replay(start);
-        Ok(peer)
+        machines::check_program(&config.machines, &recovered)?;
+        let last = replay_to.max(recovered.prev_log_zxid());
+        start.loading = Loading::new(server, &recovered, config.limits.snapshot_chunk, last);
+        start.records = records;
+        if recovered.snapshot.is_some() {
+            start.snapshot = Some((StateRestore::new(config), recovered));
+        } else {
+            self.continue_from(None, recovered);
+        }
+        Ok(())
     }
 
     /// Returns whether the peer still reads its storage, or has halted while it did. Until that ends, it only tells the other
@@ -238,7 +254,7 @@ impl Peer {
             match part {
                 Part::Entries(entries) => self.replay_decoded(entries),
                 Part::Nodes { nodes, is_last } => match start.add_nodes(nodes, is_last) {
-                    Ok(Some((state, recovered))) => self.continue_from(state, recovered),
+                    Ok(Some((state, recovered))) => self.continue_from(Some(state), recovered),
                     Ok(None) => {}
                     Err(why) => self.halt(why),
                 },
@@ -247,21 +263,14 @@ impl Peer {
     }
 
     /// Returns the zxid after which the peer still needs entries of the log, or `None` if it needs none now.
-    #[must_use]
-    pub fn replay_after(&self) -> Option<Zxid> {
+    pub(super) fn replay_after(&self) -> Option<Zxid> {
         self.keeper.replay_after(&self.core).filter(|_| !self.halted)
-    }
-
-    /// Applies the committed entries after [`replay_after`](Self::replay_after), if you have them at hand. The peer then does not
-    /// read them.
-    pub fn replay(&mut self, entries: Vec<LogEntry>) {
-        self.replay_decoded(DecodedEntries::decode(entries));
     }
 
     pub(super) fn handle_input_while_loading(&mut self, input: Input) {
         let Some(start) = &mut self.start else { return };
-        let done = match input {
-            Input::Stored(done @ (StorageDone::LogRead { .. } | StorageDone::SnapshotRead { .. })) => done,
+        match input {
+            Input::Stored(done) => self.handle_stored_while_loading(done),
             Input::Message { from, message: vote @ Message::Election { notification, .. } } => {
                 if notification.wants_answer {
                     start.claim(from);
@@ -269,16 +278,39 @@ impl Peer {
                 if self.core.config.ensemble.member(from).is_some() {
                     start.votes.insert(from, vote);
                 }
-                return;
             }
             Input::Connect(client, _) => {
-                return start.outputs.push_back(Output::closed(client, CloseReason::NotServing));
+                start.outputs.push_back(Output::closed(client, CloseReason::NotServing))
             }
-            Input::DiskFull(full) => return self.keeper.disk_full = full,
-            Input::Stop => return self.halted = true,
-            _ => return,
+            Input::DiskFull(full) => self.keeper.disk_full = full,
+            Input::Stop => self.halted = true,
+            _ => {}
+        }
+    }
+
+    /// Ignores a result that does not answer the open task.
+    fn handle_stored_while_loading(&mut self, done: StorageDone) {
+        let Some(start) = &mut self.start else { return };
+        let handled = match (start.open, done) {
+            (Some(OpenTask::Records), StorageDone::RecordsRead { acknowledged, last_stop, location }) => {
+                start.open = None;
+                self.handle_records(Records { acknowledged, last_stop, location }).map_err(Halt::from)
+            }
+            (
+                Some(OpenTask::Data),
+                done @ (StorageDone::LogRead { .. } | StorageDone::SnapshotRead { .. }),
+            ) => {
+                start.open = None;
+                start.handle_read(done)
+            }
+            (Some(OpenTask::Placeholder), StorageDone::AcknowledgedSaved) => {
+                start.open = None;
+                self.continue_loading();
+                Ok(())
+            }
+            _ => Ok(()),
         };
-        if let Err(why) = start.handle_read(done) {
+        if let Err(why) = handled {
             self.halt(why);
         }
     }
@@ -288,11 +320,15 @@ impl Peer {
             self.handle_decoded(self.core.now, decoding.run());
         }
         let start = self.start.as_mut()?;
-        if self.halted || start.is_reading || !start.outputs.is_empty() {
+        if self.halted || start.open.is_some() || !start.outputs.is_empty() {
             return start.outputs.pop_front();
         }
+        if start.unchecked.is_some() {
+            start.open = Some(OpenTask::Records);
+            return Some(Output::Store(StorageTask::ReadRecords));
+        }
         let read = start.loading.next_read();
-        start.is_reading = read.is_some();
+        start.open = read.as_ref().map(|_| OpenTask::Data);
         if read.is_none() && start.parts_applied == start.parts_read {
             self.halt(Halt::LogGap { after: self.core.state.applied });
             return self.start.as_mut()?.outputs.pop_front();
@@ -300,10 +336,10 @@ impl Peer {
         read.map(Output::Store)
     }
 
-    fn continue_from(&mut self, state: ReplicatedState, recovered: Recovered) {
+    fn continue_from(&mut self, state: Option<ReplicatedState>, recovered: Recovered) {
         let Some(start) = self.start.take() else { return };
         let is_disk_full = self.keeper.disk_full;
-        *self = Self::assemble(self.core.config.clone(), recovered, Some(state), self.core.now);
+        *self = Self::assemble(self.core.config.clone(), recovered, state, self.core.now);
         self.keeper.disk_full = is_disk_full;
         self.begin_replay(start);
     }
@@ -350,6 +386,13 @@ impl Peer {
         if let Some(error) = difference {
             logging::replay_differs(self.core.config.server, &error);
         }
+        // This comes last, because a refused start must change nothing.
+        if let Some(start) = &mut self.start
+            && let Some(record) = start.placeholder.take()
+        {
+            start.open = Some(OpenTask::Placeholder);
+            return start.outputs.push_back(Output::Store(StorageTask::SaveAcknowledged(record)));
+        }
         let Some(start) = self.start.take() else { return };
         // The first vote repeats a claim that the host has not sent yet.
         self.core
@@ -358,25 +401,6 @@ impl Peer {
         for (from, vote) in start.votes {
             self.handle_message(from, vote);
         }
-    }
-}
-
-/// Checks that the configuration fits the data, and that the host's `state` does.
-fn check(
-    config: &PeerConfig,
-    recovered: &Recovered,
-    state: Option<&ReplicatedState>,
-) -> Result<(), PeerError> {
-    let others = other_voters(config.server, &recovered.membership);
-    if config.standalone && !others.is_empty() {
-        return Err(PeerError::NotAlone(others));
-    }
-    machines::check_program(&config.machines, recovered)?;
-    match state.map(ReplicatedState::applied) {
-        found @ Some(_) if found != recovered.snapshot => {
-            Err(PeerError::State { expected: recovered.snapshot, found })
-        }
-        _ => Ok(()),
     }
 }
 

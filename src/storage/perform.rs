@@ -39,6 +39,21 @@ pub async fn perform(storage: &dyn Storage, task: StorageTask) -> Result<Storage
             }
             StorageDone::SnapshotSaved { zxid, offset, is_saved: cause.is_none() }
         }
+        StorageTask::ReadRecords => StorageDone::RecordsRead {
+            acknowledged: storage.acknowledged().await,
+            last_stop: storage.last_stop().await,
+            location: storage.location(),
+        },
+        StorageTask::SaveAcknowledged(record) => {
+            if let Err(error) = storage.save_acknowledged(record).await {
+                // If the disk has failed or is full, the next write to the log reports it.
+                tracing::debug!(%error, "the record of acknowledgements could not be saved");
+            }
+            StorageDone::AcknowledgedSaved
+        }
+        StorageTask::SaveLastStop(record) => StorageDone::LastStopSaved(
+            storage.save_last_stop(record).await.map_err(|error| error.to_string()),
+        ),
     })
 }
 

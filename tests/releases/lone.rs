@@ -5,9 +5,9 @@
 use std::path::Path;
 use std::time::Duration;
 
-use quorate::peer::{Ensemble, Peer, PeerConfig};
-use quorate::storage::{FileStorage, Storage as _};
-use quorate::types::{Now, Time, WallTime};
+use quorate::peer::{Ensemble, Halt, Input, Output, Peer, PeerConfig, PeerError, StorageTask};
+use quorate::storage::{FileStorage, Storage as _, perform};
+use quorate::types::{Now, Recovered, Time, WallTime, Zxid};
 use quorate::{Server, ServerId};
 
 use super::place::{Place, fixtures, new_fixture};
@@ -29,19 +29,31 @@ async fn write(out: &Path) {
     place.save(&[server], out);
 }
 
-/// Asserts that a peer with the data in `dir` accepts the saved record.
+/// Asserts that a peer concludes from the record in `dir` that an empty log has lost writes.
 async fn assert_record_is_understood(dir: &Path) {
     let storage = FileStorage::open(dir, options(1)).unwrap();
     let recovered = storage.recover().await.unwrap();
-    let record = storage.acknowledged().await.unwrap();
+    let records = perform(&storage, StorageTask::ReadRecords).await.unwrap();
     storage.close().await;
 
     let server = ServerId::new(1);
     let config = PeerConfig::new(CLUSTER, server, Ensemble::majority([server]), [1; 32]);
     let now = Now { time: Time::ZERO, wall: WallTime::default() };
-    let mut peer = Peer::new(config, recovered, None, now).unwrap();
-    peer.restore_acknowledged(&record);
-    assert_eq!(peer.acknowledged(), Some(record));
+    let without_log = Recovered {
+        committed: Zxid::ZERO,
+        snapshot: None,
+        epoch_ends: Vec::new(),
+        log: Vec::new(),
+        ..recovered
+    };
+    let mut peer = Peer::new(config, without_log, now).unwrap();
+    while peer.poll_output().is_some() {}
+    peer.handle_input(now, Input::Stored(records));
+    let output = peer.poll_output();
+    assert!(
+        matches!(output, Some(Output::Halt(Halt::NotStarted(PeerError::WritesLost { .. })))),
+        "{output:?}"
+    );
 }
 
 #[tokio::test]

@@ -78,7 +78,10 @@ impl ConsensusTrio {
                     ensure!(task.send(reply).is_ok(), "a task has not waited for its reply");
                 }
             }
-            ConsensusOutput::Serving { .. } => {}
+            ConsensusOutput::Store(StorageTask::ReadRecords) => {
+                server.consensus.handle_input(self.now, ConsensusInput::Stored(quorate::hooks::no_records()));
+            }
+            ConsensusOutput::Store(StorageTask::SaveAcknowledged(_)) | ConsensusOutput::Serving { .. } => {}
             other => bail!("unexpected output: {other:?}"),
         }
         Ok(())

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use crate::types::{Lineage, LogEntry, ServerId, SnapshotChunk, Time, VoterList, Zxid};
 use crate::zab::{Confirmation, ForwardError, ProposeError, ZabMessage, ZabOutput};
 
-use super::super::acknowledged;
+use super::super::{StorageTask, acknowledged};
 use super::Protocol;
 
 /// Messages and outputs.
@@ -139,14 +139,21 @@ impl Protocol {
         self.zab.withhold_before_snapshot();
     }
 
-    /// Restores a record of [`acknowledged`](Self::acknowledged), unless it is invalid or belongs to another ensemble.
+    /// Restores a record of acknowledgements, unless it is invalid or belongs to another ensemble.
     pub(crate) fn restore_acknowledged(&mut self, record: &[u8]) {
         if let Some(voters) = acknowledged::decode(record, self.zab.ensemble()) {
             self.zab.restore_acknowledged(voters);
         }
     }
 
-    /// Returns the record of how far each voter has acknowledged, or `None` if there is none.
+    /// Returns the task that saves how far each voter has acknowledged, if that is due.
+    #[inline]
+    pub(crate) fn poll_acknowledged(&mut self, now: Time) -> Option<StorageTask> {
+        self.saved_record.poll(now, &self.zab).map(StorageTask::SaveAcknowledged)
+    }
+
+    /// Returns the current record of acknowledgements, or `None` if there is none.
+    #[cfg(test)]
     pub(crate) fn acknowledged(&self) -> Option<Bytes> {
         acknowledged::encode(&self.zab)
     }

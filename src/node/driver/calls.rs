@@ -34,7 +34,6 @@ pub(super) enum Completion {
     Task(StorageDone),
     Machines(MachineTaskDone),
     StopRecord(Bytes),
-    RecordNotSaved(StorageError),
     Done,
 }
 

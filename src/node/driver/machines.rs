@@ -12,34 +12,13 @@ use parking_lot::Mutex;
 use super::{Completion, Driver};
 use crate::load::Throttle;
 use crate::machine::{MachineStatus, MachineTask, Machines, QueryTime};
-use crate::storage::StorageError;
-use crate::types::{Now, Time, Zxid};
+use crate::types::Now;
 
 /// How long a task takes in a simulator, by default.
 const SIMULATED_TASK: Duration = Duration::from_millis(30);
 
 /// The shortest time between two checks of the machines.
 const CHECK_INTERVAL: Duration = Duration::from_secs(10);
-
-/// The shortest and the longest time between two records of machines that keep changing. After a crash, the record lacks the commands
-/// of about this long.
-const RECORD_INTERVALS: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(10));
-
-/// Within those bounds, the interval is this many times as long as the hashing took.
-const RECORD_PAUSE: u32 = 100;
-
-/// The shortest time between two warnings about records that were not saved.
-const WARNING_INTERVAL: Duration = Duration::from_secs(60);
-
-/// The last record of the machines that this process has made.
-#[derive(Default)]
-pub(super) struct MachineRecord {
-    digest: Option<u64>,
-    next_at: Time,
-    warnings: Throttle,
-    /// The record and its zxid, while the log on the disk ends earlier. A start would ignore it, so it must not replace the last one yet.
-    unsaved: Option<(Zxid, Bytes)>,
-}
 
 /// The status of each machine at the last check.
 #[derive(Default)]
@@ -72,44 +51,6 @@ impl Driver {
             });
         }
         any
-    }
-
-    /// Records the machines if they have changed, so that the start after a crash can verify its replay. Returns whether it saved a record.
-    pub(super) fn record_machines(&mut self, now: Now) -> bool {
-        if now.time >= self.machine_record.next_at && self.machine_record.unsaved.is_none() {
-            self.hash_changed_machines(now);
-        }
-        let is_durable = |(zxid, _): &mut (Zxid, Bytes)| self.peer.is_durable(*zxid);
-        let Some((_, record)) = self.machine_record.unsaved.take_if(is_durable) else { return false };
-        self.call_storage(now, "saving the record of the state machines", |storage| async move {
-            let saved = storage.save_last_stop(record).await;
-            Ok(saved.map_or_else(Completion::RecordNotSaved, |()| Completion::Done))
-        });
-        true
-    }
-
-    /// Reports that a record was not saved, and makes another one even if the machines do not change.
-    pub(super) fn handle_unsaved_record(&mut self, now: Now, error: &StorageError) {
-        self.machine_record.digest = None;
-        if self.machine_record.warnings.allows(now.time, WARNING_INTERVAL) {
-            tracing::warn!(
-                server = %self.server,
-                "the record of the state machines could not be saved, so a start after a crash cannot verify them: {error}"
-            );
-        }
-    }
-
-    fn hash_changed_machines(&mut self, now: Now) {
-        let digest = Some(self.peer.machines_digest());
-        if digest != self.machine_record.digest
-            && let Some(record) = self.peer.record_small_machines()
-        {
-            self.machine_record.digest = digest;
-            self.machine_record.unsaved = Some((self.peer.state().applied(), record));
-        }
-        let (shortest, longest) = RECORD_INTERVALS;
-        let took = self.clock.now().time.since(now.time);
-        self.machine_record.next_at = now.time + (took * RECORD_PAUSE).clamp(shortest, longest);
     }
 
     /// Begins to hash the machines for the record of this stop, if it needs one.

@@ -19,5 +19,6 @@ mod tasks;
 
 pub(super) use answers::OpenAnswers;
 pub(super) use apply::{Applier, check_program, ends_version};
+pub(super) use last_stop::MachineRecord;
 pub(super) use startup::Startup;
 pub(super) use tasks::MachineTasks;

@@ -12,8 +12,7 @@ use crate::consensus::{StorageTask, is_about_health};
 use crate::machine::MachineTask;
 use crate::peer::{
     Answer, ClientRequest, CloseReason, Connected, Deliveries, Delivery, Ensemble, Halt, Input, Message,
-    Output, Peer, PeerConfig, PeerEvent, ReadLevel, Records, Request, Role, SessionRequest, Status,
-    StorageDone,
+    Output, Peer, PeerConfig, PeerEvent, ReadLevel, Request, Role, SessionRequest, Status, StorageDone,
 };
 use crate::storage::{MemoryStorage, Storage, perform};
 use crate::tree::MemoryFault;
@@ -215,15 +214,17 @@ impl Cluster {
         if let Some(release) = self.releases.get(&server) {
             release(&mut config);
         }
-        let records = Records::new(block_on(disk.acknowledged()), None, disk.location());
-        let mut peer = Peer::with_records(config, recovered, records, self.clock()).unwrap();
+        let mut peer = Peer::new(config, recovered, self.clock()).unwrap();
         // The data loads at once, so the claims are not needed.
         while peer.is_loading() {
             match peer.poll_output().unwrap() {
+                Output::Store(StorageTask::SaveAcknowledged(_)) => {
+                    peer.handle_input(self.clock(), Input::Stored(StorageDone::AcknowledgedSaved))
+                }
                 Output::Store(read) => {
                     peer.handle_input(self.clock(), Input::Stored(block_on(perform(&disk, read)).unwrap()))
                 }
-                output => assert!(matches!(output, Output::Send { .. }), "{output:?}"),
+                output => assert!(matches!(output, Output::Send { .. } | Output::SetPeers(_)), "{output:?}"),
             }
             peer.poll_decoding().into_iter().for_each(|task| peer.handle_decoded(self.clock(), task.run()));
         }
@@ -523,6 +524,12 @@ impl Cluster {
                         Box::new(Input::Stored(StorageDone::SnapshotSaved { zxid, offset, is_saved: true }));
                     self.schedule_after(DISK, ScheduledEvent::Input { server, incarnation, input });
                 }
+                // A test that needs a record saves it itself.
+                Output::Store(
+                    StorageTask::ReadRecords
+                    | StorageTask::SaveAcknowledged(_)
+                    | StorageTask::SaveLastStop(_),
+                ) => {}
                 Output::SetPeers(addresses) => drop(self.heard_addresses.insert(server, addresses)),
                 Output::Deliver(_, Deliveries::One(Delivery::Connected(connected))) => {
                     let client = self.clients.entry(connected.client).or_default();

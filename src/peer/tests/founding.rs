@@ -80,7 +80,7 @@ fn member_that_is_configured_to_run_alone_does_not_start() {
     let mut config = PeerConfig::new(ClusterId::new(7), sid(1), voter(1), [0; 32]);
     config.standalone = true;
     let recovered = block_on(cluster.disk(sid(1)).recover()).unwrap();
-    let refusal = Peer::new(config, recovered, None, cluster.clock()).unwrap_err();
+    let refusal = Peer::new(config, recovered, cluster.clock()).unwrap_err();
     assert_eq!(refusal, PeerError::NotAlone(sids(&[2, 3])));
 }
 

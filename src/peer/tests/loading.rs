@@ -7,9 +7,10 @@ use futures::executor::block_on;
 use super::cluster::{Cluster, sid};
 use crate::consensus::StorageTask;
 use crate::election::Notification;
+use crate::hooks::{no_records, peer_without_records};
 use crate::peer::{
     CloseReason, Deliveries, Delivery, Ensemble, Halt, Input, Message, Output, Peer, PeerConfig, PeerError,
-    Records, SessionRequest, StorageDone,
+    SessionRequest, StorageDone,
 };
 use crate::storage::{MemoryStorage, Storage, perform};
 use crate::transport::captured_log::CapturedLog;
@@ -51,7 +52,7 @@ fn next_read(peer: &mut Peer) -> Option<StorageTask> {
 #[test]
 fn peer_loads_by_itself_if_the_host_only_answers_its_reads() {
     let (disk, recovered, digest) = used_disk(3);
-    let mut peer = Peer::new(config(3), recovered, None, Now::default()).unwrap();
+    let mut peer = Peer::new(config(3), recovered, Now::default()).unwrap();
     while let Some(read) = next_read(&mut peer)
         && peer.is_loading()
     {
@@ -65,7 +66,7 @@ fn peer_loads_by_itself_if_the_host_only_answers_its_reads() {
 #[test]
 fn decodings_may_end_in_any_order() {
     let (disk, recovered, digest) = used_disk(3);
-    let mut peer = Peer::new(config(3), recovered, None, Now::default()).unwrap();
+    let mut peer = peer_without_records(config(3), recovered, Now::default()).unwrap();
     let mut decodings = Vec::new();
     while let Some(read) = next_read(&mut peer) {
         peer.handle_input(Now::default(), Input::Stored(block_on(perform(&disk, read)).unwrap()));
@@ -83,13 +84,13 @@ fn decodings_may_end_in_any_order() {
 #[test]
 fn loading_peer_claims_its_data_and_refuses_clients() {
     let (_, recovered, _) = used_disk(3);
-    let mut peer = Peer::new(config(3), recovered, None, Now::default()).unwrap();
+    let mut peer = Peer::new(config(3), recovered, Now::default()).unwrap();
     let claimed_to = |output: Option<Output>| match output {
         Some(Output::Send { to, message: Message::Election { ensemble: Some(_), .. }, .. }) => to,
         output => panic!("{output:?}"),
     };
     assert_eq!([claimed_to(peer.poll_output()), claimed_to(peer.poll_output())], [sid(2), sid(3)]);
-    assert!(matches!(peer.poll_output(), Some(Output::Store(StorageTask::ReadSnapshot { .. }))));
+    assert!(matches!(peer.poll_output(), Some(Output::Store(StorageTask::ReadRecords))));
 
     let notification = Notification { wants_answer: true, ..Notification::LOADING };
     let message = Message::Election { ensemble: None, members: Zxid::ZERO, notification };
@@ -118,7 +119,7 @@ fn peer_halts_if_the_storage_lacks_what_it_has_reported() {
     for (has_snapshot, expected) in
         [(false, Halt::SnapshotGap { zxid: snapshot, offset: 0 }), (true, Halt::LogGap { after: snapshot })]
     {
-        let mut peer = Peer::new(config(3), recovered.clone(), None, Now::default()).unwrap();
+        let mut peer = peer_without_records(config(3), recovered.clone(), Now::default()).unwrap();
         let halt = loop {
             let input = match peer.poll_output().unwrap() {
                 Output::Store(StorageTask::ReadLog { after, .. }) => {
@@ -143,9 +144,43 @@ fn only_voter_refuses_a_log_that_lacks_what_it_has_acknowledged() {
     let older = block_on(cluster.image(sid(1)).recover()).unwrap();
     cluster.create(client, "/lost", CreateMode::PERSISTENT);
     cluster.run_for(Duration::from_secs(1));
-    let records = Records::new(cluster.peer(sid(1)).acknowledged(), None, "the disk".to_owned());
-    let refusal = Peer::with_records(config(1), older, records, Now::default()).unwrap_err();
-    assert!(matches!(refusal, PeerError::WritesLost { .. }), "{refusal}");
+    let disk = MemoryStorage::new();
+    block_on(disk.save_acknowledged(cluster.peer(sid(1)).acknowledged().unwrap())).unwrap();
+    let mut peer = Peer::new(config(1), older, Now::default()).unwrap();
+    let read = next_read(&mut peer).unwrap();
+    peer.handle_input(Now::default(), Input::Stored(block_on(perform(&disk, read)).unwrap()));
+    let halt = peer.poll_output();
+    assert!(matches!(halt, Some(Output::Halt(Halt::NotStarted(PeerError::WritesLost { .. })))), "{halt:?}");
+}
+
+#[test]
+fn running_peer_has_its_record_of_acknowledgements_saved() {
+    let mut cluster = Cluster::running(1);
+    let client = cluster.connect(sid(1));
+    cluster.run_for(Duration::from_secs(2));
+    let before = cluster.record.count[&(sid(1), "Record")];
+    cluster.create(client, "/a", CreateMode::PERSISTENT);
+    cluster.run_for(Duration::from_secs(2));
+    assert_eq!(cluster.record.count[&(sid(1), "Record")], before + 1);
+}
+
+#[test]
+fn loading_peer_describes_its_data_and_ignores_results_that_answer_no_task() {
+    let (disk, recovered, digest) = used_disk(3);
+    let mut peer = Peer::new(config(3), recovered.clone(), Now::default()).unwrap();
+    let stray = [
+        StorageDone::LogRead { after: Zxid::ZERO, entries: Vec::new() },
+        StorageDone::AcknowledgedSaved,
+        no_records(),
+    ];
+    while peer.is_loading() {
+        assert_eq!(peer.ensemble_id(), recovered.membership.ensemble);
+        assert_eq!(peer.newest_snapshot(), recovered.snapshot);
+        let Some(task) = next_read(&mut peer) else { break };
+        peer.handle_input(Now::default(), Input::Stored(block_on(perform(&disk, task)).unwrap()));
+        stray.iter().for_each(|done| peer.handle_input(Now::default(), Input::Stored(done.clone())));
+    }
+    assert_eq!(peer.status(Now::default()).digest, digest);
 }
 
 #[test]
@@ -154,7 +189,7 @@ fn peer_that_waits_because_its_storage_is_empty_says_so() {
         let log = CapturedLog::start();
         let empty = block_on(MemoryStorage::with_lost_data().recover()).unwrap();
         let (mut peer, mut now) =
-            (Peer::new(config(voters), empty, None, Now::default()).unwrap(), Now::default());
+            (peer_without_records(config(voters), empty, Now::default()).unwrap(), Now::default());
         assert_eq!(log.warnings("this server has no data, and does not vote"), 1);
         while peer.problems(now).is_empty() {
             while peer.poll_output().is_some() {}

@@ -72,6 +72,7 @@ fn kind(output: &Output) -> &'static str {
         Output::Store(StorageTask::ReadLog { .. }) => "ReadLog",
         Output::Store(StorageTask::ReadSnapshot { .. }) => "ReadSnapshot",
         Output::Store(StorageTask::SaveSnapshot(_)) => "SaveSnapshot",
+        Output::Store(_) => "Record",
         Output::SetPeers(_) => "SetPeers",
         Output::Deliver(_, Deliveries::One(Delivery::Connected(_))) => "Connected",
         Output::Deliver(_, Deliveries::One(Delivery::Reply(_))) => "Reply",

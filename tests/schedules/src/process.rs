@@ -2,8 +2,9 @@
 
 use quorate::consensus::{Consensus, ConsensusConfig, ConsensusInput, ConsensusOutput};
 use quorate::consensus::{Role, StorageDone, StorageTask};
-use quorate::peer::{Input, Message, Output, Peer, PeerConfig, PeerEvent, StateRestore};
-use quorate::storage::Storage;
+use quorate::hooks::{no_records, peer_without_records};
+use quorate::peer::{Input, Message, Output, Peer, PeerConfig, PeerEvent};
+use quorate::storage::{Storage, perform};
 use quorate::types::{ClusterId, Epoch, Lane, Now, ServerId, Time, Zxid};
 
 use crate::disk::{Disk, finish};
@@ -50,14 +51,20 @@ impl Process {
         config.limits = setup.limits.clone();
         config.set_keeps_clients_during_election(setup.keeping.contains(&server_index(id)));
         config.set_answers_before_local_sync(setup.answering_early.contains(&server_index(id)));
-        let mut state = None;
-        if let Some(zxid) = recovered.snapshot {
-            let mut restore = StateRestore::new(&config);
-            let whole = finish(disk.storage.read_snapshot(zxid, 0, usize::MAX))?;
-            restore.feed(&whole).expect("the snapshot is intact");
-            state = Some(restore.finish().expect("the snapshot is complete"));
+        let mut peer =
+            peer_without_records(config, recovered, now).expect("the configuration matches the data");
+        // The data loads at once, so the claims are not needed.
+        while peer.is_loading() {
+            match peer.poll_output() {
+                Some(Output::Store(read)) => {
+                    peer.handle_input(now, Input::Stored(finish(perform(&disk.storage, read))?))
+                }
+                output => assert!(matches!(output, Some(Output::Send { .. })), "{output:?}"),
+            }
+            while let Some(decoding) = peer.poll_decoding() {
+                peer.handle_decoded(now, decoding.run());
+            }
         }
-        let peer = Peer::new(config, recovered, state, now).expect("the configuration matches the data");
         Ok(Self::Peer(Box::new(peer)))
     }
 
@@ -117,6 +124,10 @@ fn poll_consensus(consensus: &mut Consensus, setup: &Setup, now: Now) -> Verdict
             ConsensusOutput::Send { to, lane, message } => {
                 effects.push(Effect::Send(to, lane, from_consensus(&message)));
             }
+            ConsensusOutput::Store(StorageTask::ReadRecords) => {
+                consensus.handle_input(now, ConsensusInput::Stored(no_records()))
+            }
+            ConsensusOutput::Store(StorageTask::SaveAcknowledged(_)) => {}
             ConsensusOutput::Store(task) => effects.push(Effect::Store(task)),
             ConsensusOutput::Deliver { zxid, payload } => effects.push(Effect::Deliver(zxid, payload.into())),
             ConsensusOutput::TakeSnapshot { zxid } => {
@@ -139,14 +150,17 @@ fn poll_consensus(consensus: &mut Consensus, setup: &Setup, now: Now) -> Verdict
 }
 
 fn poll_peer(peer: &mut Peer) -> Vec<Effect> {
-    let effects = std::iter::from_fn(|| peer.poll_output()).map(|output| match output {
-        Output::Send { to, lane, message } => Effect::Send(to, lane, message),
-        Output::Store(task) => Effect::Store(task),
-        Output::Event(PeerEvent::RoleChanged { role, .. }) => Effect::Role(role),
-        Output::Event(PeerEvent::Serving { epoch }) => Effect::Serving(epoch),
-        Output::Event(PeerEvent::NotServing) => Effect::NotServing,
-        _ => Effect::Output(output),
-    });
+    let outputs = std::iter::from_fn(|| peer.poll_output());
+    let effects = outputs
+        .filter(|output| !matches!(output, Output::Store(StorageTask::SaveAcknowledged(_))))
+        .map(|output| match output {
+            Output::Send { to, lane, message } => Effect::Send(to, lane, message),
+            Output::Store(task) => Effect::Store(task),
+            Output::Event(PeerEvent::RoleChanged { role, .. }) => Effect::Role(role),
+            Output::Event(PeerEvent::Serving { epoch }) => Effect::Serving(epoch),
+            Output::Event(PeerEvent::NotServing) => Effect::NotServing,
+            _ => Effect::Output(output),
+        });
     let mut effects: Vec<_> = effects.collect();
     // The new state comes first, because the responses among the outputs are compared with it.
     effects.insert(0, Effect::Applied(peer.state().applied(), peer.state().digest()));

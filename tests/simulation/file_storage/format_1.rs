@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
 
-use quorate::peer::{Ensemble, Peer, PeerConfig, StateRestore};
+use quorate::hooks::peer_without_records;
+use quorate::peer::{Ensemble, Input, Output, PeerConfig, StateRestore, StorageDone, StorageTask};
 use quorate::storage::{FileStorageOptions, IfEmpty, RecoveryPolicy, StorageError};
 use quorate::types::{
     ClusterId, DiskState, Epoch, LogEntry, Now, Recovered, SeededRng, ServerId, SnapshotChunk, Zxid,
@@ -163,10 +164,20 @@ fn each_snapshot_has_the_state_that_the_entries_before_it_give() {
         let Content { recovered, entries, .. } = open(&disk_with(&log)).unwrap();
         let epoch_ends = vec![entries.last().unwrap().id()];
         let all_committed = Recovered { epoch_ends, log: Vec::new(), ..recovered };
-        let mut peer = Peer::new(config.clone(), all_committed, None, Now::default()).unwrap();
+        let mut peer = peer_without_records(config.clone(), all_committed, Now::default()).unwrap();
         let mut digests = BTreeMap::new();
         for entry in entries {
-            peer.replay(vec![entry]);
+            let Some(Output::Store(StorageTask::ReadLog { after, .. })) =
+                std::iter::from_fn(|| peer.poll_output()).last()
+            else {
+                panic!("the peer does not read {}", entry.zxid)
+            };
+            peer.handle_input(
+                Now::default(),
+                Input::Stored(StorageDone::LogRead { after, entries: vec![entry] }),
+            );
+            let decoded = peer.poll_decoding().unwrap().run();
+            peer.handle_decoded(Now::default(), decoded);
             let status = peer.status(Now::default());
             digests.insert(status.applied, status.digest);
         }

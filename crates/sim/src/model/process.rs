@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use hashbrown::HashMap;
 
+use quorate::hooks::peer_without_records;
 use quorate::peer::{
     Answer, ClientRequest, Deliveries, Delivery, Ensemble, Input, MemberChange, Message, Output, Peer,
     PeerConfig, PeerEvent, Request, Role, SessionRequest, StorageDone, StorageTask,
@@ -273,7 +274,7 @@ impl Processes {
             None => (process.clock, Arc::new(process.recover()), None),
         };
         let config = self.config(process);
-        let made = Peer::new(config, recovered.as_ref().clone(), None, now(started_at));
+        let made = peer_without_records(config, recovered.as_ref().clone(), now(started_at));
         let mut peer =
             made.map_err(|error| Violation::new("WritesAreValid", format!("S{}: {error}", process.server)))?;
         if input.is_some() {
