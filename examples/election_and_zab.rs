@@ -40,7 +40,6 @@ impl Server {
     /// Starts or restarts a server. Each start needs other random numbers.
     fn start(id: ServerId, storage: MemoryStorage, rng: &mut SeededRng) -> Result<Self> {
         let recovered = block_on(storage.recover())?;
-        assert_eq!(recovered.prev_log_zxid(), Zxid::ZERO, "the host must apply the entries before `log`");
         let zab = Zab::new(ZabConfig::majority(id, VOTERS), recovered, Lineage::default(), rng.fork());
         let election = Election::new(ElectionConfig::majority(id, VOTERS), rng.fork());
         Ok(Self { id, election, zab, storage, wants_election: true, state: Vec::new() })
@@ -103,7 +102,10 @@ impl Server {
                 }
             }
             ZabOutput::SteppedDown {
-                reason: reason @ (StepDownReason::Conflict(_) | StepDownReason::EpochsExhausted),
+                reason:
+                    reason @ (StepDownReason::Conflict(_)
+                    | StepDownReason::EpochsExhausted
+                    | StepDownReason::LogGap(_)),
             } => return Err(reason.into()),
             ZabOutput::SteppedDown { reason } => {
                 println!("server {} looks for a leader: {reason}", self.id);

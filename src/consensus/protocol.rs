@@ -135,7 +135,7 @@ impl Protocol {
             founding: Founding::new(&zab, policy),
             health: Health::new(&zab, election.grace(), gives_way),
             election: Election::new(election, rng.fork()),
-            zab: Zab::new(zab, recovered, lineage, rng.fork()),
+            zab: Zab::without_replay(zab, recovered, lineage, rng.fork()),
             wants_election: true,
             loss_at_start,
             writes: PersistQueue::new(),

@@ -166,10 +166,10 @@ impl Zab {
     }
 
     /// Returns the zxid of the last entry that was delivered with [`Deliver`](super::ZabOutput::Deliver). Entries in an installed
-    /// snapshot, and entries before the recovered `log`, count as delivered.
+    /// snapshot count as delivered.
     #[must_use]
     pub fn delivered(&self) -> Zxid {
-        self.core.history.delivered()
+        self.replay.as_ref().map_or_else(|| self.core.history.delivered(), |replay| replay.delivered())
     }
 
     /// Returns the leader: this server itself if it leads or bids for leadership.

@@ -7,6 +7,7 @@ mod net;
 mod recovery;
 mod replaced_disk;
 mod replays;
+mod restart;
 mod restored_disk;
 mod slow_disk;
 mod synchronise;
