@@ -136,6 +136,12 @@ impl IncomingSnapshot {
         });
     }
 
+    /// Returns whether this chunk is the last one, or `None` if it is not the one that is being saved.
+    pub(super) fn is_last(&self, zxid: Zxid, offset: u64) -> Option<bool> {
+        let saving = self.saving.as_ref()?;
+        ((saving.zxid, saving.offset) == (zxid, offset)).then_some(saving.last)
+    }
+
     /// Ends the save of this chunk. Returns `None` if it is not the one that is being saved.
     pub(super) fn finish_chunk(&mut self, zxid: Zxid, offset: u64) -> Option<PendingChunk> {
         self.saving.take_if(|saving| (saving.zxid, saving.offset) == (zxid, offset))

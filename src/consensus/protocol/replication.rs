@@ -128,11 +128,11 @@ impl Protocol {
     }
 
     pub(crate) fn handle_chunk_saved(&mut self, now: Time, zxid: Zxid, offset: u64) {
-        self.zab.handle_chunk_saved(now, zxid, offset);
+        self.zab.finish_chunk(now, zxid, offset);
     }
 
     pub(crate) fn handle_snapshot_refused(&mut self, now: Time) {
-        self.zab.handle_snapshot_refused(now);
+        self.zab.refuse_snapshot(now);
     }
 
     pub(crate) fn withhold_before_snapshot(&mut self) {

@@ -199,7 +199,7 @@ fn snapshot_that_fails_to_restore_is_sent_again() {
             && net.zab(3).core.incoming.is_saving()
     });
     let now = net.now;
-    net.zab(3).handle_snapshot_refused(now);
+    net.zab(3).refuse_snapshot(now);
     net.drain(3);
     net.until("S3 is synced", |net| net.zab(3).is_synced());
     assert_applied_all(&mut net, 3);

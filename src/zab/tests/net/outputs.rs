@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::types::PersistId;
+use crate::zab::ChunkOutcome;
 
 impl Net {
     pub(super) fn answer(&mut self, number: u64, answer: Answer) {
@@ -38,17 +39,18 @@ impl Net {
                 let (zxid, bytes) = server.receiving.as_mut().expect("the first chunk has offset 0");
                 assert_eq!((*zxid, bytes.len() as u64), (chunk.zxid, chunk.offset), "chunks come in order");
                 bytes.extend_from_slice(&chunk.bytes);
+                let mut outcome = ChunkOutcome::Saved;
                 if chunk.last {
                     let (zxid, bytes) = server.receiving.take().unwrap();
                     let (applied, lineage) = codec::decode(&bytes).unwrap();
                     server.applied = applied;
-                    assert!(zab.accept_snapshot(now, lineage));
+                    outcome = ChunkOutcome::Complete(lineage);
                     server.disk.snapshots.insert(zxid, bytes.into());
                     let shared = server.applied.len().min(self.ghost.committed.len());
                     assert_eq!(server.applied[..shared], self.ghost.committed[..shared]);
                     assert_eq!(shared, server.applied.len(), "a snapshot has only committed entries");
                 }
-                zab.handle_chunk_saved(now, chunk.zxid, chunk.offset);
+                assert_eq!(zab.handle_chunk_saved(now, chunk.zxid, chunk.offset, outcome), chunk.last);
             }
         }
     }
