@@ -83,6 +83,14 @@ impl SizeLimits {
     }
 }
 
+/// Returns whether a write or a query is larger than any setting allows.
+pub(super) fn is_oversized(request: &Request) -> bool {
+    match request {
+        Request::Query(Query::Machine { query, .. }, _) => query.len() > MAX_WRITE_LEN,
+        request => request.as_write().is_some_and(|write| write_size(write, &[]) > MAX_WRITE_LEN),
+    }
+}
+
 fn above(what: &str, size: usize, unit: &str, limit: usize, advice: &str) -> Option<String> {
     (size > limit).then(|| format!("{what} {size} {unit}, but the limit is {limit}; {advice}"))
 }

@@ -153,6 +153,18 @@ fn unpolled_call_does_not_block_others() {
 }
 
 #[test]
+fn write_that_no_server_accepts_is_refused_without_being_sent() {
+    let mut world = World::with(1, ClientOptions { session_timeout: TIMEOUT, ..ClientOptions::new([7; 32]) });
+    let mut link = world.attach();
+    let huge = world.issue(world.client.set("/huge", vec![0; 17 << 20]));
+    let _next = world.issue(world.client.set("/next", ""));
+    world.run();
+    assert!(matches!(huge.take(), Some(Err(ClientError::TooLarge { .. }))));
+    let requests = link.requests();
+    assert_eq!(Vec::from_iter(requests.iter().map(|(_, request)| set_of(request).0)), ["/next"]);
+}
+
+#[test]
 fn calls_wait_while_too_many_bytes_are_under_way() {
     let options =
         ClientOptions { session_timeout: TIMEOUT, window_len: 5_000, ..ClientOptions::new([7; 32]) };
