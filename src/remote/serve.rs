@@ -240,7 +240,6 @@ impl RemoteClients {
         let (ClientMessage::Open(mut request), _) = decode(first)? else {
             return Err(ServeError::Invalid("a request without a session".to_owned()));
         };
-        // Replace the identities that the client claims with those that its connection proves.
         request.identities = identities;
         let last_seen = request.last_seen;
         let connection = self.node.open(request);
