@@ -2,8 +2,7 @@
 //!
 //! A single call checks the storage against the conformance suite. Then a server stores its data in the journal, stops, and
 //! recovers the data. Unlike `FileStorage`, this journal is never compacted, and recovery truncates it at the first damaged
-//! record. It also takes an empty journal for a new one. In an ensemble of several servers, report both as
-//! [possibly lost](quorate::types::DiskState::MaybeLost) instead.
+//! record. In an ensemble of several servers, report that as [possibly lost](quorate::types::DiskState::MaybeLost) instead.
 
 use std::fs::{File, create_dir_all, remove_dir_all};
 use std::io::{Read as _, Write as _};
@@ -45,7 +44,7 @@ struct Journal {
 
 impl Journal {
     fn new(path: PathBuf) -> Self {
-        Self { path, memory: MemoryStorage::new(), file: Mutex::new(None) }
+        Self { path, memory: MemoryStorage::with_lost_data(), file: Mutex::new(None) }
     }
 
     /// Makes records durable. This blocks the caller; with a slow disk, use a thread.
@@ -151,7 +150,9 @@ impl Storage for Journal {
 /// Starts a single server on the journal at `path`, creates a node, lists all nodes, and stops the server.
 async fn run_once(path: PathBuf, pool: &ThreadPool) -> Result<()> {
     let (hub, server) = (Hub::new(ClusterId::new(1)), ServerId::new(1));
-    let config = PeerConfig::new(hub.cluster(), server, Ensemble::majority([server]), entropy()?);
+    let mut config = PeerConfig::new(hub.cluster(), server, Ensemble::majority([server]), entropy()?);
+    // An empty journal may have been wiped, so a server votes with it only if all voters are empty.
+    config.set_founds_when_all_are_new(true);
     let (transport, storage) = (Arc::new(hub.join(server)), Arc::new(Journal::new(path)));
     let (node, server) = Node::start(config.into(), transport, storage, Arc::new(SystemClock::new()?))?;
     let (client, driver) = Client::new([&node], node.clock(), ClientOptions::new(entropy()?))?;

@@ -163,14 +163,20 @@ impl File for Arc<ScratchFile> {
 mod tests {
     use super::*;
     use crate::backup::tests::{TempDir, contents, options};
-    use crate::storage::{FileStorage, FileStorageOptions, Storage, conformance};
+    use crate::storage::{FileStorage, FileStorageOptions, IfEmpty, Storage, conformance};
 
     #[test]
     fn storage_works_as_on_a_real_directory_and_leaves_that_unchanged() {
         conformance::check(&|| {
             let dir = TempDir::new();
-            let options = FileStorageOptions { preallocate: 512, ..options(1) };
-            FileStorage::format(dir.path("1"), &options).unwrap();
+            let options =
+                FileStorageOptions { preallocate: 512, if_empty: IfEmpty::SyncBeforeVoting, ..options(1) };
+            let storage = FileStorage::open(dir.path("1"), options.clone()).unwrap();
+            futures::executor::block_on(async {
+                storage.recover().await.unwrap();
+                storage.close().await;
+            });
+            drop(storage);
             let before = contents(&dir.path("1"));
             let files: Arc<dyn FileSystem> = Arc::new(ScratchFileSystem::new(dir.files("1")).unwrap());
             Box::new(move || {

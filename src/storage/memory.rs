@@ -129,7 +129,7 @@ mod tests {
     #[test]
     fn memory_storage_passes_the_conformance_suite() {
         conformance::check(&|| {
-            let storage = MemoryStorage::new();
+            let storage = MemoryStorage::with_lost_data();
             Box::new(move || Box::new(storage.clone()) as Box<dyn Storage>)
         });
     }

@@ -17,8 +17,7 @@ fn split(dir: &Path) -> SplitFileSystem {
 fn storage_in_two_directories_passes_the_conformance_suite() {
     conformance::check(&|| {
         let dir = TempDir::new().unwrap();
-        let options = FileStorageOptions::new(ClusterId::new(1), ServerId::new(1), IfEmpty::Refuse);
-        FileStorage::format_on(Arc::new(split(dir.path())), &options).unwrap();
+        let options = FileStorageOptions::new(ClusterId::new(1), ServerId::new(1), IfEmpty::SyncBeforeVoting);
         Box::new(move || {
             Box::new(FileStorage::open_on(Arc::new(split(dir.path())), options.clone()).unwrap())
                 as Box<dyn Storage>

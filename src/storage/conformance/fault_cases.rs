@@ -90,9 +90,14 @@ async fn all_calls_fail_after_a_failed_write(harness: &dyn Harness) -> CaseResul
 async fn a_loss_is_reported_until_a_current_epoch_is_durable(harness: &dyn Harness) -> CaseResult {
     let mut storage = harness.open();
     if recover(&*storage).await?.disk_state == DiskState::Intact {
-        return Err(Finding::Skipped(
-            "the empty store reports `Intact`; a store that was wiped must report `MaybeLost`",
-        ));
+        return Err(if harness.is_volatile() {
+            Finding::Skipped("the store is volatile, and reports `Intact` while it is empty")
+        } else {
+            Finding::Wrong(
+                "the empty store reports `Intact`, but it may have been wiped, so it must report `MaybeLost`"
+                    .to_owned(),
+            )
+        });
     }
     for op in [
         LogOp::AcceptedEpoch(Epoch::new(1)),

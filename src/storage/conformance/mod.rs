@@ -5,13 +5,13 @@
 //!
 //! // The outer closure creates a new store. The inner closure opens the store, initially and after each restart.
 //! conformance::check(&|| {
-//!     let store = MemoryStorage::new();
+//!     let store = MemoryStorage::with_lost_data();
 //!     Box::new(move || Box::new(store.clone()) as Box<dyn Storage>)
 //! });
 //! ```
 //!
 //! That tests only restarts, so **a storage that never syncs passes.** To test power cuts and I/O errors too, implement [`Harness`].
-//! The suite prints the cases that it had to skip to standard error.
+//! The suite prints its progress, and the cases that it had to skip, to standard error.
 
 /// Lists cases, each with the rule of `Storage` that it checks.
 macro_rules! cases {
@@ -57,6 +57,12 @@ pub trait Harness: Send + Sync {
     fn set_failing(&self, _is_failing: bool) -> bool {
         false
     }
+
+    /// Returns whether the store ends with its process, so that it is always new when it is empty. Only such a store may report an empty
+    /// state as [`Intact`](crate::types::DiskState::Intact). The default is `false`.
+    fn is_volatile(&self) -> bool {
+        false
+    }
 }
 
 impl<F: Fn() -> Box<dyn Storage> + Send + Sync> Harness for F {
@@ -75,6 +81,7 @@ pub struct Outcome {
 }
 
 /// Runs every case, each on a new store. A case that it must skip has no outcome, and is printed to standard error.
+#[allow(clippy::print_stderr, reason = "a test shows this output only if it fails, or is asked to")]
 pub async fn run(fresh: &(dyn Fn() -> Box<dyn Harness> + Sync)) -> Vec<Outcome> {
     let mut outcomes = Vec::new();
     let all = [
@@ -84,7 +91,9 @@ pub async fn run(fresh: &(dyn Fn() -> Box<dyn Harness> + Sync)) -> Vec<Outcome> 
         fault_cases::CASES,
         other_cases::CASES,
     ];
-    for &Case { name, rule, run } in &all.concat() {
+    let all = all.concat();
+    for (number, &Case { name, rule, run }) in (1..).zip(&all) {
+        eprintln!("storage suite, case {number} of {}: {}", all.len(), name.replace('_', " "));
         let harness = fresh();
         let result = match run(&*harness).await {
             Ok(()) => Ok(()),

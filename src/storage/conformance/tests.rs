@@ -28,6 +28,8 @@ enum Bug {
     SortsByLittleEndianKeys,
     SortsByHexadecimalKeys,
     ForgetsCommitPointBeforeEntries,
+    TakesEmptyForNew,
+    ReadsBeyondTheLimit,
     ReportsLossOnlyOnce,
     AnyEntryEndsLoss,
     LossNeverEnds,
@@ -135,6 +137,7 @@ impl Storage for Journal {
             Some(Bug::SortsByHexadecimalKeys) => {
                 found.log.sort_by_key(|it| format!("{:x}", it.zxid.as_u64()))
             }
+            Some(Bug::TakesEmptyForNew) => found.disk_state = DiskState::Intact,
             Some(Bug::ReportsLossOnlyOnce) if has_run => found.disk_state = DiskState::Intact,
             Some(Bug::AnyEntryEndsLoss) if !found.log.is_empty() => found.disk_state = DiskState::Intact,
             Some(Bug::LossNeverEnds) => found.disk_state = DiskState::MaybeLost(String::new()),
@@ -159,6 +162,11 @@ impl Storage for Journal {
     }
 
     async fn read_log(&self, after: Zxid, limit: usize) -> Result<Vec<LogEntry>, StorageError> {
+        // Like a storage that encrypts, the correct one counts more bytes than the payloads have.
+        let limit = match self.bug {
+            Some(Bug::ReadsBeyondTheLimit) => limit.saturating_add(10),
+            _ => limit.saturating_sub(28),
+        };
         self.state()?.read_log(after, limit).await
     }
 
@@ -207,10 +215,10 @@ fn correct_storage_passes_and_only_a_whole_harness_runs_all_cases() {
     let all = outcomes(None);
     all.iter().for_each(|outcome| assert_eq!(outcome.result, Ok(()), "{}", outcome.case));
     let some = block_on(run(&|| {
-        let storage = MemoryStorage::new();
+        let storage = MemoryStorage::with_lost_data();
         Box::new(move || Box::new(storage.clone()) as Box<dyn Storage>)
     }));
-    assert_eq!(all.len() - some.len(), 4);
+    assert_eq!(all.len() - some.len(), 3);
 }
 
 #[test]

@@ -3,9 +3,8 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use tempfile::TempDir;
 
-use super::support::{format_if_empty, options};
+use super::support::options;
 use quorate::storage::conformance::{self, Harness};
-use quorate::storage::fs::OsFileSystem;
 use quorate::storage::{FileStorage, FileStorageOptions, IfEmpty, Storage};
 use quorate::types::SeededRng;
 use quorate_sim::disk::{DiskFault, DiskLoss, OperationKind, SimDisk};
@@ -66,9 +65,8 @@ struct OnDirectory(TempDir);
 
 impl Harness for OnDirectory {
     fn open(&self) -> Box<dyn Storage> {
-        let fs = Arc::new(OsFileSystem::new(self.0.path()).unwrap());
-        format_if_empty(fs, &options()).unwrap();
-        Box::new(FileStorage::open(self.0.path(), options()).unwrap())
+        let options = FileStorageOptions { if_empty: IfEmpty::SyncBeforeVoting, ..options() };
+        Box::new(FileStorage::open(self.0.path(), options).unwrap())
     }
 }
 
