@@ -15,7 +15,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate::hooks::peer_without_records;
 use quorate::peer::{
-    ClientRequest, Deliveries, Delivery, Ensemble, Input, Output, Peer, PeerConfig, PeerEvent, Request,
+    ClientRequest, Delivery, DeliveryBatch, Ensemble, Input, Output, Peer, PeerConfig, PeerEvent, Request,
     SessionRequest, StateRestore, StorageDone, StorageTask,
 };
 use quorate::types::{
@@ -193,7 +193,7 @@ impl Server {
                     self.chunk = Some((chunk.zxid, chunk.offset));
                     self.snapshot.push(chunk);
                 }
-                Output::Deliver(_, Deliveries::One(Delivery::Reply(reply))) => {
+                Output::Deliver(_, DeliveryBatch::One(Delivery::Reply(reply))) => {
                     assert!(reply.result.is_ok(), "{reply:?}");
                     self.unanswered -= 1;
                 }

@@ -6,7 +6,8 @@ use std::error::Error;
 
 use futures::FutureExt as _;
 use quorate::peer::{
-    ClientRequest, Deliveries, Delivery, Ensemble, Input, Output, Peer, PeerConfig, Request, SessionRequest,
+    ClientRequest, Delivery, DeliveryBatch, Ensemble, Input, Output, Peer, PeerConfig, Request,
+    SessionRequest,
 };
 use quorate::storage::{MemoryStorage, Storage, perform};
 use quorate::types::{ClientId, Now, Write};
@@ -105,10 +106,10 @@ impl Host {
                 Output::Send { to, message, .. } => {
                     self.inputs.push_back((to, Input::Message { from: id, message }))
                 }
-                Output::Deliver(_, Deliveries::One(Delivery::Connected(_))) => {
+                Output::Deliver(_, DeliveryBatch::One(Delivery::Connected(_))) => {
                     self.inputs.push_back((id, Input::Request(create("/hello"))))
                 }
-                Output::Deliver(_, Deliveries::One(Delivery::Reply(reply))) => {
+                Output::Deliver(_, DeliveryBatch::One(Delivery::Reply(reply))) => {
                     self.written = Some(reply.result.map(|_| reply.zxid)?)
                 }
                 Output::Halt(reason) => return Err(reason.into()),

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use quorate::hooks::peer_without_records;
 use quorate::peer::{
-    Answer, ClientRequest, Deliveries, Delivery, Ensemble, Input, Limits, Output, Peer, PeerConfig,
+    Answer, ClientRequest, Delivery, DeliveryBatch, Ensemble, Input, Limits, Output, Peer, PeerConfig,
     ReadLevel, Request, SessionRequest, StorageDone, StorageTask,
 };
 use quorate::types::{
@@ -206,13 +206,13 @@ impl SingleServer {
                         is_saved: true,
                     }));
                 }
-                Output::Deliver(_, Deliveries::One(Delivery::Reply(reply))) => {
+                Output::Deliver(_, DeliveryBatch::One(Delivery::Reply(reply))) => {
                     self.answers.insert((reply.client, reply.tag), reply.result);
                 }
-                Output::Deliver(_, Deliveries::One(Delivery::Connected(connected))) => {
+                Output::Deliver(_, DeliveryBatch::One(Delivery::Connected(connected))) => {
                     self.last_connected = Some(connected.client)
                 }
-                Output::Deliver(client, Deliveries::One(Delivery::Closed(_))) => {
+                Output::Deliver(client, DeliveryBatch::One(Delivery::Closed(_))) => {
                     self.closed.insert(client);
                 }
                 Output::Halt(why) => panic!("{why}"),

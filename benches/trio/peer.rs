@@ -8,8 +8,8 @@ use std::hint::black_box;
 use bytes::Bytes;
 use quorate::hooks::peer_without_records;
 use quorate::peer::{
-    ClientRequest, Deliveries, Delivery, Ensemble, Input, Output, Peer, PeerConfig, Request, SessionRequest,
-    StorageDone, StorageTask,
+    ClientRequest, Delivery, DeliveryBatch, Ensemble, Input, Output, Peer, PeerConfig, Request,
+    SessionRequest, StorageDone, StorageTask,
 };
 use quorate::types::{
     Acl, ClientId, ClusterId, CreateMode, DiskState, Epoch, ExpectedVersion, Identity, Now, NumberedRequest,
@@ -144,11 +144,13 @@ impl Trio {
                                 Input::Stored(StorageDone::SnapshotSaved { zxid, offset, is_saved: true }),
                             );
                         }
-                        Output::Deliver(_, Deliveries::One(Delivery::Reply(reply))) => {
+                        Output::Deliver(_, DeliveryBatch::One(Delivery::Reply(reply))) => {
                             assert!(reply.result.is_ok(), "{reply:?}");
                             self.answered += 1;
                         }
-                        Output::Deliver(_, Deliveries::One(Delivery::Connected(_))) => self.connected = true,
+                        Output::Deliver(_, DeliveryBatch::One(Delivery::Connected(_))) => {
+                            self.connected = true
+                        }
                         other => drop(black_box(other)),
                     }
                 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 use quorate::node::Monitor;
-use quorate::peer::{Answer, ClientRequest, Deliveries, Delivery, Input, Output, Reply, Request, Status};
+use quorate::peer::{Answer, ClientRequest, Delivery, DeliveryBatch, Input, Output, Reply, Request, Status};
 use quorate::types::{ClientId, CreateMode, Identity, Lifetime, Write, WriteResult};
 use quorate::{Now, SessionId};
 use quorate_zookeeper::DigestAlgorithm::{Sha1, Sha256, Sha384, Sha512};
@@ -82,16 +82,16 @@ impl Monitor for Audit {
     fn output(&self, now: Now, output: &Output) {
         self.counters.output(now, output);
         match output {
-            Output::Deliver(_, Deliveries::One(Delivery::Connected(connected))) => {
+            Output::Deliver(_, DeliveryBatch::One(Delivery::Connected(connected))) => {
                 self.clients
                     .lock()
                     .entry(connected.client)
                     .and_modify(|client| client.session = connected.session);
             }
-            Output::Deliver(_, Deliveries::One(Delivery::Reply(reply))) => {
+            Output::Deliver(_, DeliveryBatch::One(Delivery::Reply(reply))) => {
                 self.clients.lock().entry(reply.client).and_modify(|client| client.handle(reply));
             }
-            Output::Deliver(client, Deliveries::One(Delivery::Closed(_))) => self.forget(*client),
+            Output::Deliver(client, DeliveryBatch::One(Delivery::Closed(_))) => self.forget(*client),
             _ => {}
         }
     }

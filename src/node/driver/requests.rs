@@ -10,7 +10,7 @@ use crate::load::Budget;
 use crate::load::limits::{MAX_INPUTS, SLOW_REQUEST, TIME_SLICE, WORK_SLICE};
 use crate::machine::QueryTime;
 use crate::node::{Delivery, ServerEnd, Undeliverable};
-use crate::peer::{ClientRequest, CloseReason, Input, Output, Reply, Request, SessionRequest};
+use crate::peer::{ClientRequest, CloseReason, DeliveryBatch, Input, Output, Reply, Request, SessionRequest};
 use crate::types::{ClientId, ErrorCode, Now, Refusal, WatchEvent};
 
 use super::Driver;
@@ -110,7 +110,10 @@ impl Driver {
             let _alone = self.showing_read.lock();
             let (now, tag) = (self.clock.now(), reply.tag);
             monitor.input(now, &Input::Request(ClientRequest { client, tag, request: request.clone() }));
-            monitor.output(now, &Output::reply(reply.clone()));
+            monitor.output(
+                now,
+                &Output::Deliver(reply.client, DeliveryBatch::One(Delivery::Reply(reply.clone()))),
+            );
         }
         Some((reply, work, query))
     }

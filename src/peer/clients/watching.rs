@@ -1,7 +1,7 @@
 //! Registers watches, notifies their clients of changes, and returns missed events.
 
 use crate::load::limits::{RESTORE_BATCH, RESTORE_COST};
-use crate::peer::Deliveries;
+use crate::peer::DeliveryBatch;
 use crate::types::{Acl, Change, ClientId, ErrorCode, Permissions, RequestPath, WatchMode, ZnodePath, Zxid};
 use crate::watch::{Compacted, WatchesToRestore};
 
@@ -43,7 +43,7 @@ impl Clients {
         core.count_work(watchers as u64);
         lists.finish(|client, events| {
             self.watch_load.count(applied, client, events.len());
-            core.outputs.push_back(Output::Deliver(client, Deliveries::Events(events)));
+            core.outputs.push_back(Output::Deliver(client, DeliveryBatch::Events(events)));
         });
     }
 
@@ -180,7 +180,7 @@ impl Clients {
         if !events.is_empty() {
             core.count_work(events.len() as u64);
             let events = events.into_iter().map(|(_, event)| event).collect();
-            core.outputs.push_back(Output::Deliver(client, Deliveries::Events(events)));
+            core.outputs.push_back(Output::Deliver(client, DeliveryBatch::Events(events)));
         }
         Ok(Answer::Done)
     }

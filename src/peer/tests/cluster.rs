@@ -11,7 +11,7 @@ use super::record::Record;
 use crate::consensus::{StorageTask, is_about_health};
 use crate::machine::MachineTask;
 use crate::peer::{
-    Answer, ClientRequest, CloseReason, Connected, Deliveries, Delivery, Ensemble, Halt, Input, Message,
+    Answer, ClientRequest, CloseReason, Connected, Delivery, DeliveryBatch, Ensemble, Halt, Input, Message,
     Output, Peer, PeerConfig, PeerEvent, ReadLevel, Request, Role, SessionRequest, Status, StorageDone,
 };
 use crate::storage::{MemoryStorage, Storage, perform};
@@ -531,25 +531,25 @@ impl Cluster {
                     | StorageTask::SaveLastStop(_),
                 ) => {}
                 Output::SetPeers(addresses) => drop(self.heard_addresses.insert(server, addresses)),
-                Output::Deliver(_, Deliveries::One(Delivery::Connected(connected))) => {
+                Output::Deliver(_, DeliveryBatch::One(Delivery::Connected(connected))) => {
                     let client = self.clients.entry(connected.client).or_default();
                     client.connected = Some(connected);
                 }
-                Output::Deliver(_, Deliveries::One(Delivery::Reply(reply))) => {
+                Output::Deliver(_, DeliveryBatch::One(Delivery::Reply(reply))) => {
                     let client = self.clients.entry(reply.client).or_default();
                     client.received.push(Received::Reply(reply.tag));
                     assert!(reply.zxid >= client.latest, "{reply:?} has a zxid below {}", client.latest);
                     client.latest = reply.zxid;
                     assert!(client.replies.insert(reply.tag, (reply.zxid, reply.result)).is_none());
                 }
-                Output::Deliver(client, Deliveries::Events(events)) => {
+                Output::Deliver(client, DeliveryBatch::Events(events)) => {
                     let received = &mut self.clients.entry(client).or_default().received;
                     received.extend(events.iter().cloned().map(Received::Event));
                 }
-                Output::Deliver(client, Deliveries::One(Delivery::Closed(reason))) => {
+                Output::Deliver(client, DeliveryBatch::One(Delivery::Closed(reason))) => {
                     self.clients.entry(client).or_default().closed = Some(reason);
                 }
-                Output::Deliver(_, Deliveries::One(Delivery::Watch(event))) => {
+                Output::Deliver(_, DeliveryBatch::One(Delivery::Watch(event))) => {
                     panic!("{event:?} is not in a list")
                 }
                 Output::Event(event) => self.events.push((server, event)),

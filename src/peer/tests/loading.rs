@@ -9,8 +9,8 @@ use crate::consensus::StorageTask;
 use crate::election::Notification;
 use crate::hooks::{no_records, peer_without_records};
 use crate::peer::{
-    CloseReason, Deliveries, Delivery, Ensemble, Halt, Input, Message, Output, Peer, PeerConfig, PeerError,
-    SessionRequest, StorageDone,
+    CloseReason, Delivery, DeliveryBatch, Ensemble, Halt, Input, Message, Output, Peer, PeerConfig,
+    PeerError, SessionRequest, StorageDone,
 };
 use crate::storage::{MemoryStorage, Storage, perform};
 use crate::transport::captured_log::CapturedLog;
@@ -107,7 +107,7 @@ fn loading_peer_claims_its_data_and_refuses_clients() {
     peer.handle_input(Now::default(), Input::Connect(ClientId::new(1), session));
     assert!(matches!(
         peer.poll_output(),
-        Some(Output::Deliver(_, Deliveries::One(Delivery::Closed(CloseReason::NotServing))))
+        Some(Output::Deliver(_, DeliveryBatch::One(Delivery::Closed(CloseReason::NotServing))))
     ));
     assert!(peer.poll_output().is_none());
 }

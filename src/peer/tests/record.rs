@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::codec;
-use crate::peer::{Deliveries, Delivery, Message, Output, StorageTask};
+use crate::peer::{Delivery, DeliveryBatch, Message, Output, StorageTask};
 use crate::types::hash::xxh3_seeded;
 use crate::types::{LogOp, ServerId, Time};
 use crate::zab::Body;
@@ -52,7 +52,7 @@ impl Record {
                 }
             }
             Output::Store(StorageTask::SaveSnapshot(chunk)) => self.add(&codec::encode(chunk).unwrap()),
-            Output::Deliver(_, Deliveries::One(Delivery::Connected(connected))) => {
+            Output::Deliver(_, DeliveryBatch::One(Delivery::Connected(connected))) => {
                 self.add(connected.password.as_bytes());
                 self.add(format!("{connected:?}").as_bytes());
             }
@@ -74,10 +74,12 @@ fn kind(output: &Output) -> &'static str {
         Output::Store(StorageTask::SaveSnapshot(_)) => "SaveSnapshot",
         Output::Store(_) => "Record",
         Output::SetPeers(_) => "SetPeers",
-        Output::Deliver(_, Deliveries::One(Delivery::Connected(_))) => "Connected",
-        Output::Deliver(_, Deliveries::One(Delivery::Reply(_))) => "Reply",
-        Output::Deliver(_, Deliveries::Events(_) | Deliveries::One(Delivery::Watch(_))) => "WatchEvents",
-        Output::Deliver(_, Deliveries::One(Delivery::Closed(_))) => "Closed",
+        Output::Deliver(_, DeliveryBatch::One(Delivery::Connected(_))) => "Connected",
+        Output::Deliver(_, DeliveryBatch::One(Delivery::Reply(_))) => "Reply",
+        Output::Deliver(_, DeliveryBatch::Events(_) | DeliveryBatch::One(Delivery::Watch(_))) => {
+            "WatchEvents"
+        }
+        Output::Deliver(_, DeliveryBatch::One(Delivery::Closed(_))) => "Closed",
         Output::Event(_) => "Event",
         Output::Halt(_) => "Halt",
     }

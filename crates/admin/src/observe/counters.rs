@@ -4,7 +4,7 @@ use hashbrown::HashMap;
 use parking_lot::Mutex;
 use quorate::node::Monitor;
 use quorate::peer::{
-    Deliveries, Delivery, Input, Output, PeerEvent, Request, Role, Status, StorageDone, StorageTask,
+    Delivery, DeliveryBatch, Input, Output, PeerEvent, Request, Role, Status, StorageDone, StorageTask,
 };
 use quorate::types::{ClientId, LogOp, Now, PersistId, Time, WatchEventKind, Zxid};
 use quorate::zab::SyncMode;
@@ -157,13 +157,13 @@ impl Monitor for Counters {
             Output::Store(StorageTask::SaveSnapshot(chunk)) if chunk.offset == 0 => {
                 state.saving = Some(now.time)
             }
-            Output::Deliver(_, Deliveries::One(Delivery::Reply(reply))) => {
+            Output::Deliver(_, DeliveryBatch::One(Delivery::Reply(reply))) => {
                 state.record_reply(now.time, reply.client, reply.tag)
             }
-            Output::Deliver(client, Deliveries::One(Delivery::Closed(_))) => {
+            Output::Deliver(client, DeliveryBatch::One(Delivery::Closed(_))) => {
                 drop(state.pending.remove(client))
             }
-            Output::Deliver(_, Deliveries::Events(events)) => {
+            Output::Deliver(_, DeliveryBatch::Events(events)) => {
                 let totals = &mut state.totals;
                 for event in events.iter() {
                     *match event.kind {

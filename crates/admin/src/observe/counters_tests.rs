@@ -1,7 +1,7 @@
 use std::time::Duration;
 
 use quorate::peer::{
-    Answer, ClientRequest, CloseReason, Deliveries, Delivery, ReadLevel, Reply, StorageDone, StorageTask,
+    Answer, ClientRequest, CloseReason, Delivery, DeliveryBatch, ReadLevel, Reply, StorageDone, StorageTask,
 };
 use quorate::types::{Epoch, LeadershipId, LogEntry, Read, ServerId, SessionId, WallTime, WriteBatch};
 
@@ -22,7 +22,7 @@ fn send_request(counters: &Counters, millis: u64, number: u64, tag: u64, request
 
 fn send_reply(counters: &Counters, millis: u64, number: u64, tag: u64) {
     let reply = Reply { client: client(number), tag, zxid: Zxid::ZERO, result: Ok(Answer::Done) };
-    counters.output(at(millis), &Output::Deliver(reply.client, Deliveries::One(Delivery::Reply(reply))));
+    counters.output(at(millis), &Output::Deliver(reply.client, DeliveryBatch::One(Delivery::Reply(reply))));
 }
 
 fn read() -> Request {
@@ -43,7 +43,7 @@ fn latency_is_measured_per_request_even_if_replies_are_out_of_order() {
     assert_eq!(totals.outstanding, 1);
     counters.output(
         at(50),
-        &Output::Deliver(client(2), Deliveries::One(Delivery::Closed(CloseReason::NotServing))),
+        &Output::Deliver(client(2), DeliveryBatch::One(Delivery::Closed(CloseReason::NotServing))),
     );
     assert_eq!(counters.totals().outstanding, 0, "requests of a closed connection are no longer outstanding");
     send_reply(&counters, 60, 2, 1);

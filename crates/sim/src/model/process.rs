@@ -6,7 +6,7 @@ use hashbrown::HashMap;
 
 use quorate::hooks::peer_without_records;
 use quorate::peer::{
-    Answer, ClientRequest, Deliveries, Delivery, Ensemble, Input, MemberChange, Message, Output, Peer,
+    Answer, ClientRequest, Delivery, DeliveryBatch, Ensemble, Input, MemberChange, Message, Output, Peer,
     PeerConfig, PeerEvent, Request, Role, SessionRequest, StorageDone, StorageTask,
 };
 use quorate::types::{
@@ -353,10 +353,10 @@ impl Processes {
                     format!("S{server} requests a snapshot, which the model does not support"),
                 ));
             }
-            Output::Deliver(_, Deliveries::One(Delivery::Connected(connected))) => {
+            Output::Deliver(_, DeliveryBatch::One(Delivery::Connected(connected))) => {
                 step.notices.push(ClientNotice::Attached(connected.client.number()))
             }
-            Output::Deliver(_, Deliveries::One(Delivery::Reply(reply))) => {
+            Output::Deliver(_, DeliveryBatch::One(Delivery::Reply(reply))) => {
                 let client = reply.client.number();
                 step.notices.push(match reply.result {
                     Ok(Answer::Written(_) | Answer::Found(_)) => ClientNotice::Done(client, reply.zxid),
@@ -371,7 +371,7 @@ impl Processes {
                     }
                 });
             }
-            Output::Deliver(client, Deliveries::One(Delivery::Closed(_))) => {
+            Output::Deliver(client, DeliveryBatch::One(Delivery::Closed(_))) => {
                 step.notices.push(ClientNotice::Closed(client.number()))
             }
             Output::Event(PeerEvent::PeerMisbehaved { peer, what }) => {

@@ -2,7 +2,7 @@
 
 use quorate::codec;
 use quorate::consensus::{Role, StorageTask};
-use quorate::peer::{Deliveries, Delivery, Message, Output, PeerEvent, Reply};
+use quorate::peer::{Delivery, DeliveryBatch, Message, Output, PeerEvent, Reply};
 use quorate::types::{EntryKind, Epoch, LogOp, Transaction, Txn, Zxid};
 use quorate::zab::Body;
 
@@ -160,17 +160,17 @@ impl World {
 
     fn handle_output(&mut self, server: usize, output: Output) -> Verdict {
         match output {
-            Output::Deliver(_, Deliveries::One(Delivery::Connected(connected))) => {
+            Output::Deliver(_, DeliveryBatch::One(Delivery::Connected(connected))) => {
                 self.clients.handle_connected(&connected, self.clocks[server])
             }
-            Output::Deliver(_, Deliveries::One(Delivery::Reply(reply))) => {
+            Output::Deliver(_, DeliveryBatch::One(Delivery::Reply(reply))) => {
                 self.handle_reply(server, &reply)?
             }
-            Output::Deliver(client, Deliveries::Events(events)) => {
+            Output::Deliver(client, DeliveryBatch::Events(events)) => {
                 self.events.push((Event::WatchFired, server));
                 self.clients.handle_events(client, &events)?;
             }
-            Output::Deliver(client, Deliveries::One(Delivery::Closed(reason))) => {
+            Output::Deliver(client, DeliveryBatch::One(Delivery::Closed(reason))) => {
                 self.clients.handle_closed(client, reason)?
             }
             Output::Halt(reason) => return Err(Invariant::NoFalseAlarm.violated(reason)),

@@ -5,7 +5,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 
 use quorate::hooks::decode_active_sessions;
-use quorate::peer::{Deliveries, Delivery, Input, Message, Output, PeerEvent};
+use quorate::peer::{Delivery, DeliveryBatch, Input, Message, Output, PeerEvent};
 use quorate::types::{ClientId, ServerId, SessionId, Time};
 use quorate::zab::{Body, ZabMessage};
 
@@ -108,7 +108,7 @@ impl Leases {
     }
 
     pub(crate) fn output(&self, at: Time, server: ServerId, now: Time, output: &Output, checker: &Checker) {
-        if matches!(output, Output::Deliver(_, Deliveries::One(Delivery::Reply(reply))) if reply.tag == DIRECT_READ)
+        if matches!(output, Output::Deliver(_, DeliveryBatch::One(Delivery::Reply(reply))) if reply.tag == DIRECT_READ)
         {
             return;
         }
@@ -117,12 +117,12 @@ impl Leases {
         let leadership = servers.entry(server).or_default();
         let now = leadership.clock.at(now, self.stall_guard, self.max_excused);
         match output {
-            Output::Deliver(_, Deliveries::One(Delivery::Connected(connected))) => {
+            Output::Deliver(_, DeliveryBatch::One(Delivery::Connected(connected))) => {
                 leadership.clients.insert(connected.client, connected.session);
                 timeouts.insert(connected.session, Duration::from_millis(connected.timeout_millis.into()));
             }
-            Output::Deliver(client, Deliveries::One(Delivery::Closed(_))) => {
-                drop(leadership.clients.remove(client))
+            Output::Deliver(client, DeliveryBatch::One(Delivery::Closed(_))) => {
+                leadership.clients.remove(client);
             }
             Output::Send { to, message, .. } => leadership.send(*to, message),
             // Keep an earlier start time: a leader that begins its next epoch does not restart the session timeouts.

@@ -1,5 +1,5 @@
 use quorate::hooks::encode_active_sessions;
-use quorate::peer::{ClientRequest, Connected, Deliveries, Delivery, Ensemble, Request};
+use quorate::peer::{ClientRequest, Connected, Delivery, DeliveryBatch, Ensemble, Request};
 use quorate::types::{Epoch, Lane, Password, Zxid};
 use quorate::zab::LinkId;
 
@@ -32,7 +32,7 @@ impl Leader {
         };
         leader.output(
             1_500,
-            &Output::Deliver(connected.client, Deliveries::One(Delivery::Connected(connected))),
+            &Output::Deliver(connected.client, DeliveryBatch::One(Delivery::Connected(connected))),
         );
         leader
     }

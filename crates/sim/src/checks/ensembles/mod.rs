@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-use quorate::peer::{Answer, Deliveries, Delivery, Input, Output, PeerEvent, Reply, Role, StorageTask};
+use quorate::peer::{Answer, Delivery, DeliveryBatch, Input, Output, PeerEvent, Reply, Role, StorageTask};
 use quorate::types::{EnsembleId, Epoch, LogOp, Password, ServerId, Time, WriteBatch, Zxid};
 
 use crate::checks::{Checker, Cluster, CopyFacts, Coverage, Holders, Replacement};
@@ -122,7 +122,7 @@ impl Ensembles {
             self.checker.fail(Failure::Violated { at, invariant: "KnownImageHasNoVote", what });
         }
         match output {
-            Output::Deliver(_, Deliveries::One(Delivery::Connected(connected)))
+            Output::Deliver(_, DeliveryBatch::One(Delivery::Connected(connected)))
                 if !connected.is_read_only() =>
             {
                 let Some(ensemble) = self.ensemble_of(server) else { return };
@@ -147,7 +147,7 @@ impl Ensembles {
             }
             Output::Deliver(
                 _,
-                Deliveries::One(Delivery::Reply(Reply { result: Ok(Answer::Written(_)), zxid, .. })),
+                DeliveryBatch::One(Delivery::Reply(Reply { result: Ok(Answer::Written(_)), zxid, .. })),
             ) => {
                 if let Err((invariant, what)) = self.acknowledges(at, server, *zxid) {
                     let what = format!("S{server} acknowledges {zxid}, {what}");

@@ -22,7 +22,7 @@ use parking_lot::Mutex;
 
 use quorate::client::{NodeData, SubtreeItem, WatchItem};
 use quorate::peer::{
-    Answer, Deliveries, Delivery, Input, Limits, Output, ReadLevel, Reply, Request, Status, WatchRequest,
+    Answer, Delivery, DeliveryBatch, Input, Limits, Output, ReadLevel, Reply, Request, Status, WatchRequest,
 };
 use quorate::types::{
     Caller, ClientId, Condition, Conditions, ErrorCode, Query, ReadResult, ServerId, SessionId, Time,
@@ -232,10 +232,10 @@ impl Oracle {
 
     pub(crate) fn output(&self, at: Time, server: ServerId, output: &Output, checker: &Checker) {
         match output {
-            Output::Deliver(_, Deliveries::One(Delivery::Reply(Reply { zxid, .. }))) => {
+            Output::Deliver(_, DeliveryBatch::One(Delivery::Reply(Reply { zxid, .. }))) => {
                 checker.handle_event(at, server, &ServerEvent::Shown(*zxid))
             }
-            Output::Deliver(_, Deliveries::Events(events)) => {
+            Output::Deliver(_, DeliveryBatch::Events(events)) => {
                 for WatchEvent { zxid, .. } in events.iter() {
                     checker.handle_event(at, server, &ServerEvent::Shown(*zxid));
                 }
@@ -245,23 +245,23 @@ impl Oracle {
         }
         self.check(at, server, checker, |replica, reference, cluster, owners, counters| {
             match output {
-                Output::Deliver(_, Deliveries::One(Delivery::Connected(connected))) => {
+                Output::Deliver(_, DeliveryBatch::One(Delivery::Connected(connected))) => {
                     if let Some(client) = replica.clients.get_mut(&connected.client) {
                         client.caller.session = connected.session;
                     }
                     return owners.session_given(server, connected.client, connected.session);
                 }
-                Output::Deliver(_, Deliveries::One(Delivery::Reply(reply))) => {
+                Output::Deliver(_, DeliveryBatch::One(Delivery::Reply(reply))) => {
                     let (replica, counters) = (&mut *replica, &mut *counters);
                     return replica.check_reply(server, reply, reference, cluster, counters);
                 }
-                Output::Deliver(client, Deliveries::Events(events)) => {
+                Output::Deliver(client, DeliveryBatch::Events(events)) => {
                     for event in events.iter() {
                         counters.events += 1;
                         replica.check_event(server, *client, event, reference, cluster)?;
                     }
                 }
-                Output::Deliver(client, Deliveries::One(Delivery::Closed(_))) => {
+                Output::Deliver(client, DeliveryBatch::One(Delivery::Closed(_))) => {
                     owners.disconnected(server, *client);
                     replica.forget(*client);
                 }

@@ -3,7 +3,7 @@ use bytes::Bytes;
 use crate::checks::SessionCheck;
 use quorate::codec;
 use quorate::node::Delivery;
-use quorate::peer::{ClientRequest, CloseReason, Connected, Deliveries, Role, SessionRequest};
+use quorate::peer::{ClientRequest, CloseReason, Connected, DeliveryBatch, Role, SessionRequest};
 use quorate::types::{
     Acl, AclEntry, CreateMode, DiskState, EntryKind, Epoch, ErrorCode, Identity, LeadershipId, Lifetime,
     LogEntry, LogOp, Origin, Password, Permissions, Read, ReadResult, Recovered, Stat, Transaction, Txn,
@@ -50,7 +50,7 @@ impl Script {
         let password = Password::new([0; 16]);
         let session = session_of(1);
         let connected = Connected { client: CLIENT, session, password, timeout_millis, resumed: false };
-        script.output(&Output::Deliver(connected.client, Deliveries::One(Delivery::Connected(connected))));
+        script.output(&Output::Deliver(connected.client, DeliveryBatch::One(Delivery::Connected(connected))));
         script.commits(2, create("/a"));
         script.expect_sound();
         script
@@ -110,12 +110,12 @@ impl Script {
     fn replies(&self, tag: u64, counter: u32, result: Result<Answer, ErrorCode>) {
         let result = result.map_err(Into::into);
         let reply = Reply { client: CLIENT, tag, zxid: at(counter), result };
-        self.output(&Output::Deliver(CLIENT, Deliveries::One(Delivery::Reply(reply))));
+        self.output(&Output::Deliver(CLIENT, DeliveryBatch::One(Delivery::Reply(reply))));
     }
 
     fn notifies(&self, counter: u32, kind: WatchEventKind, path: &str) {
         let event = WatchEvent { zxid: at(counter), kind, path: path.parse().unwrap() };
-        self.output(&Output::Deliver(CLIENT, Deliveries::Events([event].into())));
+        self.output(&Output::Deliver(CLIENT, DeliveryBatch::Events([event].into())));
     }
 
     fn output(&self, output: &Output) {
@@ -273,7 +273,7 @@ fn scn_64_write_that_did_not_come_through_the_owner_is_found() {
     script.oracle.output(
         Time::ZERO,
         new.0,
-        &Output::Deliver(connected.client, Deliveries::One(Delivery::Connected(connected))),
+        &Output::Deliver(connected.client, DeliveryBatch::One(Delivery::Connected(connected))),
         &script.checker,
     );
     script.commits_through(3, Some(old), create("/late"));
@@ -473,7 +473,7 @@ fn watch_event_for_an_unknown_client_is_found() {
     let script = Script::new();
     script.commits(3, set("/a", 1));
     let event = WatchEvent { zxid: at(3), kind: WatchEventKind::DataChanged, path: "/a".parse().unwrap() };
-    script.output(&Output::Deliver(ClientId::new(2), Deliveries::Events([event].into())));
+    script.output(&Output::Deliver(ClientId::new(2), DeliveryBatch::Events([event].into())));
     script.expect_violation("WatchHasCause");
 }
 

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorate::hooks::is_repair;
-use quorate::peer::{Answer, Deliveries, Delivery, Input, Message, Output, Request, Status};
+use quorate::peer::{Answer, Delivery, DeliveryBatch, Input, Message, Output, Request, Status};
 use quorate::types::{ClientId, ServerId};
 use quorate::zab::{Body, SyncMode};
 
@@ -48,11 +48,11 @@ impl KeptClients {
 
     pub(super) fn output(&mut self, output: &Output, coverage: &Coverage) {
         match output {
-            Output::Deliver(_, Deliveries::One(Delivery::Connected(connected))) => {
+            Output::Deliver(_, DeliveryBatch::One(Delivery::Connected(connected))) => {
                 drop(self.clients.insert(connected.client, BTreeSet::new()))
             }
-            Output::Deliver(client, Deliveries::One(Delivery::Closed(_))) => self.remove(*client),
-            Output::Deliver(_, Deliveries::One(Delivery::Reply(reply))) => {
+            Output::Deliver(client, DeliveryBatch::One(Delivery::Closed(_))) => self.remove(*client),
+            Output::Deliver(_, DeliveryBatch::One(Delivery::Reply(reply))) => {
                 if let Some(writes) = self.clients.get_mut(&reply.client) {
                     writes.remove(&reply.tag);
                 }

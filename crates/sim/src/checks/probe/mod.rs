@@ -9,8 +9,8 @@ use parking_lot::Mutex;
 use quorate::codec;
 use quorate::node::Monitor;
 use quorate::peer::{
-    Answer, CloseReason, Deliveries, Delivery, Input, Message, Output, PeerEvent, ReadLevel, Request, Role,
-    Status, StorageDone, WatchRequest,
+    Answer, CloseReason, Delivery, DeliveryBatch, Input, Message, Output, PeerEvent, ReadLevel, Request,
+    Role, Status, StorageDone, WatchRequest,
 };
 use quorate::storage::removed_entries_file_name;
 use quorate::types::{
@@ -102,14 +102,14 @@ impl Monitor for Probe {
                 self.note("says", &[to.number()], || format!("to S{to}: {}", describe_message(message)));
                 self.checker.handle_send(self.executor.now(), self.server, *to, message);
             }
-            Output::Deliver(_, Deliveries::One(Delivery::Reply(reply))) => {
+            Output::Deliver(_, DeliveryBatch::One(Delivery::Reply(reply))) => {
                 let numbers = [reply.client.number(), reply.tag, reply.zxid.as_u64()];
                 self.note("reply", &numbers, || format!("{reply:?}"));
                 if matches!(reply.result, Ok(Answer::Written(_))) && !self.is_on_disk(reply.zxid) {
                     self.coverage.sometimes(CoveragePoint::AnsweredAheadOfDisk);
                 }
             }
-            Output::Deliver(client, Deliveries::Events(events)) => {
+            Output::Deliver(client, DeliveryBatch::Events(events)) => {
                 for event in events.iter() {
                     self.note("watch", &[client.number(), event.zxid.as_u64()], || {
                         format!("{client:?} {event:?}")
@@ -209,16 +209,16 @@ fn point_of_output(output: &Output) -> Option<CoveragePoint> {
             Body::Propose { entries, .. } if entries.len() > 1 => CoveragePoint::ManyProposed,
             _ => return None,
         },
-        Output::Deliver(_, Deliveries::One(Delivery::Connected(connected))) if connected.resumed => {
+        Output::Deliver(_, DeliveryBatch::One(Delivery::Connected(connected))) if connected.resumed => {
             CoveragePoint::SessionResumed
         }
-        Output::Deliver(_, Deliveries::One(Delivery::Closed(reason))) => match reason {
+        Output::Deliver(_, DeliveryBatch::One(Delivery::Closed(reason))) => match reason {
             CloseReason::NotServing => CoveragePoint::ClosedNotServing,
             CloseReason::Moved => CoveragePoint::SessionMoved,
             CloseReason::ClosedByClient => CoveragePoint::ClosedByClient,
             _ => return None,
         },
-        Output::Deliver(_, Deliveries::One(Delivery::Reply(reply))) => match &reply.result {
+        Output::Deliver(_, DeliveryBatch::One(Delivery::Reply(reply))) => match &reply.result {
             Ok(Answer::Compacted { .. }) => CoveragePoint::WatchCompacted,
             Err(Refusal { operation: Some(1..), .. }) => CoveragePoint::MultiRefused,
             Err(refusal) => return point_of_refusal(refusal.code),

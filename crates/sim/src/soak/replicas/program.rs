@@ -15,7 +15,7 @@ use futures::{FutureExt as _, StreamExt as _};
 
 use quorate::backup::BackupSchedule;
 use quorate::node::{Monitor, NodeConnector};
-use quorate::peer::{Deliveries, Delivery, Input, Output, PeerEvent, Role, Status};
+use quorate::peer::{Delivery, DeliveryBatch, Input, Output, PeerEvent, Role, Status};
 use quorate::transport::tcp::Security;
 use quorate::types::Now;
 use quorate::{Node, ReplicaError, Server, ServerBuilder, StartError, StopReason};
@@ -275,7 +275,7 @@ impl Monitor for Program {
     fn input(&self, _: Now, _: &Input) {}
 
     fn output(&self, _: Now, output: &Output) {
-        if let Output::Deliver(_, Deliveries::One(Delivery::Connected(connected))) = output
+        if let Output::Deliver(_, DeliveryBatch::One(Delivery::Connected(connected))) = output
             && connected.resumed
         {
             demands::lease_is_kept(&self.service, self.index, connected.session);
