@@ -3,6 +3,7 @@
 //! A program can rely on the order of two calls only if one caller has issued both, or if nobody waits for the earlier one any more. All
 //! other calls need not wait for each other.
 
+use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -19,13 +20,28 @@ const fn current_task() -> Option<TaskId> {
     None
 }
 
+thread_local! {
+    static SIMULATED_TASK: Cell<Option<u64>> = const { Cell::new(None) };
+}
+
+/// Sets the task of the simulator that this thread is polling, so that it is told from others as a task of tokio is. Returns the previous value.
+pub fn set_simulated_task(task: Option<u64>) -> Option<u64> {
+    SIMULATED_TASK.replace(task)
+}
+
 /// Whoever may rely on the order of its calls.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) struct Caller {
-    /// All code outside of tokio's tasks counts as one task. A waker would not do, because a stream may give each of its futures one.
-    task: Option<TaskId>,
+    /// All code outside of known tasks counts as one task. A waker would not do, because a stream may give each of its futures one.
+    task: Option<Task>,
     /// The number of an [independent](super::Client::independent) client, or else 0.
     handle: u64,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+enum Task {
+    Tokio(TaskId),
+    Simulated(u64),
 }
 
 /// A call's caller, and its number in the order of issue.
@@ -67,7 +83,8 @@ pub(super) struct PendingRelease {
 
 impl Caller {
     pub(super) fn current(handle: u64) -> Self {
-        Self { task: current_task(), handle }
+        let task = current_task().map(Task::Tokio).or_else(|| SIMULATED_TASK.get().map(Task::Simulated));
+        Self { task, handle }
     }
 
     /// Returns all callers of its task. A guard does not know through which clients its holder has read.

@@ -389,3 +389,21 @@ fn group_enters_a_barrier_although_its_last_member_gives_up() {
         assert!(within(world, 100, join_all([first, third])).await.iter().all(Result::is_ok));
     });
 }
+
+#[test]
+fn simulated_tasks_that_read_and_write_one_node_do_not_wait_for_each_other() {
+    check(async |world, [client, ..]| {
+        client.put("/price", "7").await.unwrap();
+        let request = |number: u32| {
+            let client = client.clone();
+            world.spawn(async move {
+                if number.is_multiple_of(2) {
+                    client.get("/price").await.unwrap();
+                } else {
+                    client.put("/price", "8").await.unwrap();
+                }
+            })
+        };
+        within(world, 30, join_all((0..100).map(request))).await;
+    });
+}

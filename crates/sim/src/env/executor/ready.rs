@@ -13,6 +13,10 @@ use quorate::types::SeededRng;
 pub(crate) struct TaskId(u64);
 
 impl TaskId {
+    pub(super) const fn number(self) -> u64 {
+        self.0
+    }
+
     pub(crate) const fn new(number: u64) -> Self {
         Self(number)
     }
