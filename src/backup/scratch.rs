@@ -172,11 +172,12 @@ mod tests {
             let options =
                 FileStorageOptions { preallocate: 512, if_empty: IfEmpty::SyncBeforeVoting, ..options(1) };
             let storage = FileStorage::open(dir.path("1"), options.clone()).unwrap();
-            futures::executor::block_on(async {
+            let create_files = async move {
                 storage.recover().await.unwrap();
                 storage.close().await;
-            });
-            drop(storage);
+            };
+            // The suite runs its own executor on this thread.
+            std::thread::spawn(|| futures::executor::block_on(create_files)).join().unwrap();
             let before = contents(&dir.path("1"));
             let files: Arc<dyn FileSystem> = Arc::new(ScratchFileSystem::new(dir.files("1")).unwrap());
             Box::new(move || {
