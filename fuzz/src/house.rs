@@ -4,8 +4,8 @@ use std::fs;
 
 use bytes::Bytes;
 use futures::executor::block_on;
-use quorate::hooks::{peer_without_records};
-use quorate::peer::{StorageDone, StorageTask, Ensemble, Input, Message, Output, Peer, PeerConfig};
+use quorate::hooks::peer_without_records;
+use quorate::peer::{Ensemble, Input, Message, Output, Peer, PeerConfig, StorageDone, StorageTask};
 use quorate::storage::{FileStorage, FileStorageOptions, IfEmpty, RecoveryPolicy, Storage as _};
 use quorate::types::{DiskState, LeadershipId, LogEntry, LogOp, Recovered, WriteBatch};
 use quorate::{ClusterId, Epoch, Now, ServerId, Time, WallTime, Zxid, codec};
@@ -55,7 +55,9 @@ pub(crate) fn peer_message(mut input: &[u8]) {
 fn drain(peer: &mut Peer, now: Now) {
     for _ in 0..10_000 {
         match peer.poll_output() {
-            Some(Output::Store(StorageTask::Write { id, .. })) => peer.handle_input(now, Input::Stored(StorageDone::Written(id))),
+            Some(Output::Store(StorageTask::Write { id, .. })) => {
+                peer.handle_input(now, Input::Stored(StorageDone::Written(id)))
+            }
             Some(_) => {}
             None => return,
         }
