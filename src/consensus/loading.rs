@@ -52,7 +52,7 @@ impl Loading {
         }
     }
 
-    /// Continues after `applied`, because the host has supplied the state up to there.
+    /// Continues after `applied`, because the owner has restored the state up to there.
     pub(crate) fn skip_to(&mut self, applied: Zxid) {
         self.snapshot = None;
         self.after = self.after.max(applied);

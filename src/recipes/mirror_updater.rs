@@ -149,7 +149,10 @@ impl Updater {
 
     /// Asks for all changed nodes at once. Returns `None` if that is impossible, or if a plain read does the same.
     async fn query_changed(&mut self) -> Result<Option<Update>, ClientError> {
-        let Some(since) = self.events.since().filter(|_| self.levels > 0) else { return Ok(None) };
+        if self.levels == 0 {
+            return Ok(None);
+        }
+        let Some(since) = self.events.since() else { return Ok(None) };
         match self.events.receive_during(self.reader.read_changed(since)).await? {
             Changed::Nodes(update) => Ok(Some(update)),
             // Serves only the rollout from 0.2.0. Plain reads give exact stats, so they have the first attempt.
