@@ -99,6 +99,7 @@ impl ConsensusConfig {
                 init_timeout: self.init_timeout,
                 ..ZabConfig::majority(self.server, self.members())
             },
+            cluster: None,
             gives_way: self.gives_way,
             founding: FoundingPolicy {
                 waits_for_sync: self.waits_for_sync,

@@ -17,8 +17,8 @@ use crate::election::{
     Election, ElectionConfig, ElectionOutput, MissingVoters, Notification, ServerState, Vote,
 };
 use crate::types::{
-    DiskState, EnsembleId, Epoch, Lineage, LogOp, Now, PersistId, Recovered, SeededRng, ServerId, Time,
-    WriteBatch, Zxid,
+    ClusterId, DiskState, EnsembleId, Epoch, Lineage, LogOp, Now, PersistId, Recovered, SeededRng, ServerId,
+    Time, WriteBatch, Zxid,
 };
 use crate::zab::{Conflict, JoinRefusal, StepDownReason, Zab, ZabConfig, ZabMessage, ZabRole};
 
@@ -68,6 +68,7 @@ struct OwnState {
 pub(crate) struct ProtocolConfig {
     pub(crate) election: ElectionConfig,
     pub(crate) zab: ZabConfig,
+    pub(crate) cluster: Option<ClusterId>,
     pub(crate) founding: FoundingPolicy,
     /// Whether a leader hands over to a voter with clearly better links.
     pub(crate) gives_way: bool,
@@ -124,7 +125,7 @@ impl Protocol {
         lineage: Lineage,
         rng: &mut SeededRng,
     ) -> Self {
-        let ProtocolConfig { election, zab, founding: policy, gives_way } = config;
+        let ProtocolConfig { election, zab, cluster, founding: policy, gives_way } = config;
         let loss_at_start = loss_to_report(&recovered, policy);
         if let Some(reason) = policy.reason_to_withhold_vote(&recovered) {
             recovered.disk_state = DiskState::MaybeLost(reason.to_owned());
@@ -135,7 +136,7 @@ impl Protocol {
             founding: Founding::new(&zab, policy),
             health: Health::new(&zab, election.grace(), gives_way),
             election: Election::new(election, rng.fork()),
-            zab: Zab::without_replay(zab, recovered, lineage, rng.fork()),
+            zab: Zab::without_replay(zab, recovered, lineage, rng.fork()).with_cluster(cluster),
             wants_election: true,
             loss_at_start,
             writes: PersistQueue::new(),

@@ -4,7 +4,7 @@ use std::fmt::Display;
 
 use crate::consensus::{Founders, loss_to_report};
 use crate::machine::MachineError;
-use crate::types::{DiskState, Epoch, Recovered, ServerId, Zxid};
+use crate::types::{ClusterId, DiskState, Epoch, Recovered, ServerId, Zxid};
 
 use super::{Ensemble, PeerConfig};
 
@@ -55,6 +55,15 @@ fn empty_start(config: &PeerConfig, recovered: &Recovered) {
              none of them has data"
         ),
     }
+}
+
+pub(super) fn other_cluster(config: &PeerConfig, peer: ServerId, other: ClusterId) {
+    tracing::warn!(
+        server = %config.server, %peer,
+        "refused a server with a different cluster id: it has {other}, and this server has {}. Correct its address, or configure the \
+         same cluster id on all servers of the ensemble",
+        config.cluster
+    );
 }
 
 pub(super) fn replay_differs(server: ServerId, error: &MachineError) {

@@ -4,8 +4,8 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use crate::types::{
-    EnsembleId, Epoch, LeadershipId, Lineage, LogOp, Membership, PersistId, Recovered, SeededRng, ServerId,
-    SnapshotChunk, Time, Zxid,
+    ClusterId, EnsembleId, Epoch, LeadershipId, Lineage, LogOp, Membership, PersistId, Recovered, SeededRng,
+    ServerId, SnapshotChunk, Time, Zxid,
 };
 
 use super::config::{Patience, ZabConfig};
@@ -21,6 +21,8 @@ use super::stable::{Acknowledged, Stable};
 #[derive(Clone, Hash, Debug)]
 pub(super) struct Core {
     pub(super) config: ZabConfig,
+    /// The cluster id that this server states when it joins a leader.
+    pub(super) cluster: Option<ClusterId>,
     pub(super) stable: Stable,
     pub(super) history: History,
     pub(super) acknowledged: Acknowledged,
@@ -74,6 +76,7 @@ impl Core {
             history,
             feature_level: config.levels.lowest,
             config,
+            cluster: None,
             now: Time::ZERO,
             rng,
             outputs: VecDeque::new(),

@@ -6,8 +6,8 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::types::{
-    DiskId, Epoch, Lane, LeadershipId, Lineage, LogEntry, Membership, ServerId, SnapshotChunk, VersionRange,
-    Zxid,
+    ClusterId, DiskId, Epoch, Lane, LeadershipId, Lineage, LogEntry, Membership, ServerId, SnapshotChunk,
+    VersionRange, Zxid,
 };
 
 use super::history::entry_size;
@@ -328,10 +328,26 @@ pub struct Join {
     pub needs_snapshot: bool,
     /// The largest epoch that it has promised: it follows no leader of an older epoch.
     pub accepted: Epoch,
-    /// How long it waits for other servers.
+    /// How long it waits for other servers. A leader uses only `init`, so `sync` can carry the learner's cluster id.
     pub timeouts: Timeouts,
     /// The epoch of its history.
     pub history_epoch: Epoch,
+}
+
+impl Join {
+    /// The nanoseconds of `timeouts.sync` if its seconds are a cluster id. A field of its own would make the message unreadable for
+    /// 0.2.0, and a message of its own could be lost.
+    const CLUSTER_MARK: u32 = 1;
+
+    pub(super) const fn set_cluster(&mut self, cluster: ClusterId) {
+        self.timeouts.sync = Duration::new(cluster.number(), Self::CLUSTER_MARK);
+    }
+
+    /// Returns the learner's cluster id. Only a `Peer` states one, and not in 0.2.0.
+    pub(crate) fn cluster(&self) -> Option<ClusterId> {
+        let field = self.timeouts.sync;
+        (field.subsec_nanos() == Self::CLUSTER_MARK).then(|| ClusterId::new(field.as_secs()))
+    }
 }
 
 /// A learner's promise and its history, both durable.
@@ -398,4 +414,6 @@ pub enum JoinRefusal {
     Epoch,
     /// The learner's history contradicts the history of the leader and its quorum. Contains the leader's epoch.
     ConflictingHistory(Epoch),
+    /// The learner has stated a different cluster id. Contains the leader's.
+    Cluster(ClusterId),
 }

@@ -95,6 +95,9 @@ impl Peer {
     }
 
     fn why_without_leader(&self, now: Time) -> Reason {
+        if let Some(reason) = self.recent_other_cluster(now) {
+            return reason;
+        }
         let protocol = &self.core.protocol;
         let is_member = self.core.members.in_effect().member(self.core.config.server).is_some();
         match (protocol.missing_voters(), protocol.founding_problem(now)) {

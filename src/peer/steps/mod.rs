@@ -9,7 +9,7 @@
 //! | `diagnosis`, `not_serving`, `outage` | why it accepts no clients, and when that is a problem |
 //! | `lag` | whether a learner is too far behind to serve, or cannot write |
 //! | `kept_clients` | how clients stay connected between two leaders |
-//! | `old_servers` | how servers that are too old are kept out |
+//! | `old_servers`, `other_clusters` | how servers that are too old, or have a different cluster id, are kept out |
 //!
 //! `comparison/steps` and `machines/answers` do the same for their own modules.
 
@@ -20,6 +20,7 @@ mod lag;
 mod leader_link;
 mod not_serving;
 mod old_servers;
+mod other_clusters;
 mod outage;
 mod protocol;
 mod serving;
@@ -29,6 +30,7 @@ pub(super) use kept_clients::{KeptClients, LeaderEpoch};
 pub(super) use lag::Lag;
 pub(super) use not_serving::Attempts;
 pub(super) use old_servers::OldServers;
+pub(super) use other_clusters::OtherClusters;
 pub(super) use outage::Outage;
 pub(super) use protocol::PendingNotices;
 

@@ -2,7 +2,7 @@ use thiserror::Error;
 
 use crate::election::{MissingVoters, Servers};
 use crate::machine::MachineError;
-use crate::types::ServerId;
+use crate::types::{ClusterId, ServerId};
 
 use super::super::EnsembleProblem;
 
@@ -51,6 +51,11 @@ pub(in crate::peer) enum Reason {
          and their disks, and that a custom transport does not await a response for each frame"
     )]
     AttemptsFail,
+    #[error(
+        "there is no leader, and server {peer} has the cluster id {other}, but this server has {own}. Correct its address, or configure \
+         the same cluster id on all servers of the ensemble"
+    )]
+    OtherCluster { peer: ServerId, other: ClusterId, own: ClusterId },
     /// There is no leader, and the data of other servers is in the way.
     #[error("{1} ({0})")]
     OtherData(MissingVoters, EnsembleProblem),
@@ -141,6 +146,7 @@ impl Reason {
                 | Self::MayHaveLostData { .. }
                 | Self::Empty(_)
                 | Self::VotersLostWrites { .. }
+                | Self::OtherCluster { .. }
                 | Self::OtherData(..)
                 | Self::ReplayDiffers(_)
         )
@@ -159,6 +165,7 @@ impl Reason {
             | Self::MayHaveLostData { .. }
             | Self::Empty(_)
             | Self::VotersLostWrites { .. }
+            | Self::OtherCluster { .. }
             | Self::AttemptsFail
             | Self::FarBehind
             | Self::HashingOverdue
@@ -183,6 +190,7 @@ impl NotServing {
             | Reason::Empty(_)
             | Reason::VotersLostWrites { .. }
             | Reason::ReplayDiffers(_)
+            | Reason::OtherCluster { .. }
             | Reason::AttemptsFail => "no_leader",
             Reason::OtherData(..) => "other_data",
             Reason::AwaitsDisk => "disk",

@@ -133,6 +133,7 @@ pub(super) fn join_refusals() -> Vec<JoinRefusal> {
         JoinRefusal::NotAMember,
         JoinRefusal::Epoch,
         JoinRefusal::ConflictingHistory(EPOCH),
+        JoinRefusal::Cluster(crate::types::ClusterId::new(7)),
     ]
 }
 

@@ -12,7 +12,7 @@ impl Learner {
     /// Opens a new link.
     pub(super) fn join(&mut self, core: &mut Core) {
         let mut link = LinkEnd::new(core.next_link(), core.config.heartbeat);
-        let join = Join {
+        let mut join = Join {
             disk: core.stable.disk_id(),
             levels: core.config.levels,
             membership: Membership { ensemble: core.ensemble(), ..core.stable.membership().clone() },
@@ -23,6 +23,9 @@ impl Learner {
             timeouts: core.timeouts(),
             history_epoch: core.history_epoch(),
         };
+        if let Some(cluster) = core.cluster {
+            join.set_cluster(cluster);
+        }
         let message = link.numbered(core.now, Body::Join(Box::new(join)));
         core.send(self.leader, message);
         self.link = Some(link);
