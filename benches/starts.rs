@@ -71,7 +71,10 @@ fn settle(servers: &mut BTreeMap<ServerId, Server>, now: &mut Now) {
             server.drain(id, &mut inputs);
         }
     }
-    assert!(servers.values().all(|server| server.peer.status(*now).serving), "a server does not serve");
+    assert!(
+        servers.values().all(|server| server.peer.why_not_serving(*now).is_none()),
+        "a server does not serve"
+    );
 }
 
 struct Server {

@@ -22,7 +22,8 @@ fn main() -> Result<()> {
     let mut host = Host::default();
     IDS.into_iter().try_for_each(|id| host.start(id))?;
     host.run_until(|host| host.peers.values().all(|peer| peer.why_not_serving(host.now).is_none()))?;
-    let leader = host.peers[&IDS[0]].status(host.now).leader.ok_or("nobody leads")?;
+    let leader =
+        host.peers[&IDS[0]].status(host.now).and_then(|status| status.leader).ok_or("nobody leads")?;
 
     let session = SessionRequest {
         resume: None,
@@ -39,13 +40,14 @@ fn main() -> Result<()> {
     host.peers.remove(&leader);
     host.inputs.retain(|(to, _)| *to != leader);
     host.run_until(|host| {
-        host.peers.values().all(|peer| peer.status(host.now).leader.is_some_and(|new| new != leader))
+        let mut leaders = host.peers.values().map(|peer| peer.status(host.now)?.leader);
+        leaders.all(|new| new.is_some_and(|new| new != leader))
     })?;
     println!("it has crashed, and the others have a new leader");
 
     host.start(leader)?;
     host.run_until(|host| host.peers[&leader].why_not_serving(host.now).is_none())?;
-    assert!(Some(host.peers[&leader].status(host.now).applied) >= host.written);
+    assert!(host.peers[&leader].status(host.now).map(|status| status.applied) >= host.written);
     println!("it has restarted, and still has the write");
     Ok(())
 }

@@ -84,7 +84,7 @@ impl SingleServer {
         };
         server.step(Peer::handle_timeout);
         server.advance(Duration::from_secs(1));
-        assert!(server.peer.status(server.now).serving);
+        assert!(server.peer.why_not_serving(server.now).is_none());
         server
     }
 

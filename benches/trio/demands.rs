@@ -121,7 +121,7 @@ pub fn all(nodes: usize, limits: Limits, mut report: impl FnMut(&'static str, St
     assert_eq!(listed.map_err(|refusal| refusal.code), Err(ErrorCode::TooExpensive));
     report(&mut server, "listing an ephemeral for each node, which is refused");
     server.request(owner, Request::CloseSession).expect("the session is closed");
-    assert_eq!(server.peer().inspect(Detail::Counts).ephemerals, 0);
+    assert_eq!(server.peer().inspect(Detail::Counts).map(|counts| counts.ephemerals), Some(0));
     report(&mut server, "closing that session");
 }
 

@@ -91,9 +91,10 @@ impl ListCursor {
 /// # Details for operators
 impl Peer {
     /// Returns the details in one step. Use [`list_more`](Self::list_more) to build long lists in several steps.
+    /// Returns `None` while the peer [is loading](Self::is_loading).
     #[must_use]
-    pub fn inspect(&self, detail: Detail) -> Inspection {
-        let tree = &self.core.state.tree;
+    pub fn inspect(&self, detail: Detail) -> Option<Inspection> {
+        let tree = &self.state()?.tree;
         let mut inspection = Inspection {
             data_size: tree.approximate_data_size(),
             ephemerals: tree.ephemeral_count() as u64,
@@ -105,7 +106,7 @@ impl Peer {
             cursor = self.list_more(&mut inspection, from);
         }
         inspection.sessions.iter_mut().for_each(|report| report.ephemerals.sort_unstable());
-        inspection
+        Some(inspection)
     }
 
     /// Adds the next part of the lists. Returns the position to continue at, or `None` after the last part. Each entry

@@ -52,7 +52,7 @@ impl Backups {
     /// Lets the waiting backups begin whose states are durable.
     pub(super) fn answer_if_durable(&mut self, peer: &Peer, now: Now) {
         for (state, answer) in
-            self.waiting.extract_if(.., |(state, _)| state.status.applied <= peer.status(now).logged)
+            self.waiting.extract_if(.., |(state, _)| state.status.applied <= peer.loaded_status(now).logged)
         {
             // Fails only if the backup was abandoned.
             drop(answer.send(Some(state)));
@@ -89,7 +89,7 @@ impl Driver {
     }
 
     fn stored_state(&mut self, now: Now) -> Option<StoredState> {
-        let status = self.peer.status(now);
+        let status = self.peer.loaded_status(now);
         let ensemble = self.peer.ensemble_id().filter(|_| status.serving)?;
         let snapshot = self.peer.newest_snapshot();
         let kept = self.backups.begin(now.time, snapshot.unwrap_or_default());

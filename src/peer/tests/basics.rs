@@ -120,7 +120,7 @@ fn restart_with_history() {
     // Server 4 has received the transaction that it lacked.
     for server in [1, 2, 4] {
         assert_eq!(cluster.status(sid(server)).applied, zxid(1, 8));
-        assert!(cluster.peer(sid(server)).state().tree.lookup("/n8").is_some());
+        assert!(cluster.peer(sid(server)).state().unwrap().tree.lookup("/n8").is_some());
     }
 }
 
@@ -153,7 +153,7 @@ fn joining_server_finds_the_leader() {
     let after = cluster.status(sid(2));
     assert_eq!((after.role, after.epoch), (Role::Leading, before.epoch), "the leader was not disturbed");
     assert_eq!(cluster.role(sid(3)), Role::Following);
-    assert!(cluster.peer(sid(3)).state().tree.lookup("/a").is_some());
+    assert!(cluster.peer(sid(3)).state().unwrap().tree.lookup("/a").is_some());
     assert!(cluster.take_votes().iter().all(|(voter, _, _)| *voter == 3));
 }
 

@@ -183,7 +183,7 @@ impl Cluster {
 
     /// Waits until every running server serves.
     pub(super) fn await_serving(&mut self) {
-        self.run_until("all servers serve", |c| c.peers.values().all(|p| p.status(c.clock()).serving));
+        self.run_until("all servers serve", |c| c.peers.values().all(|p| p.loaded_status(c.clock()).serving));
     }
 
     /// Waits until these servers serve.
@@ -348,7 +348,7 @@ impl Cluster {
     }
 
     pub(super) fn status(&self, server: ServerId) -> Status {
-        self.peers[&server].status(self.clock())
+        self.peers[&server].loaded_status(self.clock())
     }
 
     pub(super) fn runs(&self, server: ServerId) -> bool {
@@ -361,10 +361,10 @@ impl Cluster {
 
     pub(super) fn leader(&self) -> Option<ServerId> {
         let serving = |peer: &&Peer| {
-            let status = peer.status(self.clock());
+            let status = peer.loaded_status(self.clock());
             status.role == Role::Leading && status.serving
         };
-        self.peers.values().rfind(serving).map(|peer| peer.status(self.clock()).server)
+        self.peers.values().rfind(serving).map(|peer| peer.loaded_status(self.clock()).server)
     }
 
     pub(super) fn peer(&self, server: ServerId) -> &Peer {
@@ -406,7 +406,7 @@ impl Cluster {
     }
 
     fn statuses(&self) -> Vec<Status> {
-        self.peers.values().map(|peer| peer.status(self.clock())).collect()
+        self.peers.values().map(|peer| peer.loaded_status(self.clock())).collect()
     }
 
     /// Processes the next event or timeout, unless it is later than `end`.

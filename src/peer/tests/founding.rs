@@ -64,7 +64,7 @@ fn problems(cluster: &Cluster, server: u64) -> Vec<EnsembleProblem> {
 }
 
 fn has(cluster: &Cluster, server: u64, path: &str) -> bool {
-    cluster.peer(sid(server)).state().tree.lookup(path).is_some()
+    cluster.peer(sid(server)).state().unwrap().tree.lookup(path).is_some()
 }
 
 fn create(cluster: &mut Cluster, server: u64, path: &str) {

@@ -21,7 +21,7 @@ fn public_lists_omit_names_that_are_not_public() {
         let _found_or_not = cluster.ask(client, Request::Read { read, level, watch: true });
     }
     let lists = |detail| {
-        let inspection = cluster.peer(sid(1)).inspect(detail);
+        let inspection = cluster.peer(sid(1)).inspect(detail).unwrap();
         let texts =
             |paths: &[crate::types::ZnodePath]| paths.iter().map(ToString::to_string).collect::<Vec<_>>();
         (texts(&inspection.sessions[0].ephemerals), texts(&inspection.watches[0].paths))

@@ -9,7 +9,7 @@ use crate::consensus::StorageTask;
 use crate::election::Notification;
 use crate::hooks::{no_records, peer_without_records};
 use crate::peer::{
-    CloseReason, Delivery, DeliveryBatch, Ensemble, Halt, Input, Message, Output, Peer, PeerConfig,
+    CloseReason, Delivery, DeliveryBatch, Detail, Ensemble, Halt, Input, Message, Output, Peer, PeerConfig,
     PeerError, SessionRequest, StorageDone,
 };
 use crate::storage::{MemoryStorage, Storage, perform};
@@ -57,10 +57,12 @@ fn peer_loads_by_itself_if_the_host_only_answers_its_reads() {
         && peer.is_loading()
     {
         assert_eq!(peer.poll_timeout(), None);
+        assert_eq!(peer.status(Now::default()), None);
+        assert!(peer.state().is_none() && peer.inspect(Detail::Counts).is_none());
         peer.handle_input(Now::default(), Input::Stored(block_on(perform(&disk, read)).unwrap()));
     }
     assert!(!peer.is_loading());
-    assert_eq!(peer.status(Now::default()).digest, digest);
+    assert_eq!(peer.status(Now::default()).unwrap().digest, digest);
 }
 
 #[test]
@@ -78,7 +80,7 @@ fn decodings_may_end_in_any_order() {
         peer.handle_decoded(Now::default(), decoding.run());
     }
     assert!(!peer.is_loading());
-    assert_eq!(peer.status(Now::default()).digest, digest);
+    assert_eq!(peer.status(Now::default()).unwrap().digest, digest);
 }
 
 #[test]
@@ -180,7 +182,7 @@ fn loading_peer_describes_its_data_and_ignores_results_that_answer_no_task() {
         peer.handle_input(Now::default(), Input::Stored(block_on(perform(&disk, task)).unwrap()));
         stray.iter().for_each(|done| peer.handle_input(Now::default(), Input::Stored(done.clone())));
     }
-    assert_eq!(peer.status(Now::default()).digest, digest);
+    assert_eq!(peer.status(Now::default()).unwrap().digest, digest);
 }
 
 #[test]

@@ -343,7 +343,7 @@ fn scn_53_server_that_missed_the_end_of_a_session_deletes_its_ephemerals() {
     let owner = cluster.connect(cluster.leader().unwrap());
     cluster.create(owner, "/e", CreateMode::EPHEMERAL);
     cluster.run_for(Duration::from_millis(50));
-    assert!(cluster.peer(late).state().tree.lookup("/e").is_some());
+    assert!(cluster.peer(late).state().unwrap().tree.lookup("/e").is_some());
     cluster.stop(late);
     cluster.ask(owner, Request::CloseSession).unwrap();
     cluster.events.clear();
@@ -353,7 +353,7 @@ fn scn_53_server_that_missed_the_end_of_a_session_deletes_its_ephemerals() {
         matches!(event, PeerEvent::LearnerSync { mode: SyncMode::Diff(_), .. })
     };
     assert!(cluster.events.iter().any(by_diff));
-    assert!(cluster.peer(late).state().tree.lookup("/e").is_none());
+    assert!(cluster.peer(late).state().unwrap().tree.lookup("/e").is_none());
     assert_same_state(&mut cluster, &[1, 2, 3]);
 }
 
@@ -478,7 +478,7 @@ fn restored_watch_does_not_reveal_when_an_unreadable_node_changed() {
     cluster
         .ask(client, write(Write::SetAcl { path: "/closed".into(), acl, expected: ExpectedVersion::Any }))
         .unwrap();
-    let now = cluster.peer(sid(1)).state().applied;
+    let now = cluster.peer(sid(1)).state().unwrap().applied;
     for (path, since, is_found) in [
         ("/open", Zxid::ZERO, false),
         ("/open", now, true),

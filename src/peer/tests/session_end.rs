@@ -23,7 +23,7 @@ fn with_owner(server: u64) -> (Cluster, ClientId) {
 }
 
 fn ephemerals(cluster: &Cluster, server: ServerId) -> usize {
-    cluster.peer(server).state().tree.ephemeral_count()
+    cluster.peer(server).state().unwrap().tree.ephemeral_count()
 }
 
 #[test]
@@ -106,7 +106,7 @@ fn inspection_lists_are_complete_after_several_steps() {
         cluster.ask(watcher, watch).unwrap();
     }
     let peer = cluster.peer(sid(1));
-    let (mut inspection, mut parts) = (peer.inspect(Detail::Counts), 0);
+    let (mut inspection, mut parts) = (peer.inspect(Detail::Counts).unwrap(), 0);
     let mut cursor = ListCursor::start(Detail::Lists);
     while let Some(from) = cursor {
         let before = peer.work_done();
@@ -136,7 +136,12 @@ fn client_does_not_learn_of_an_end_that_is_not_proposed_yet() {
     cluster.send(owner, Request::CloseSession);
     let early = cluster.begin_connect(sid(3), Some(session));
     cluster.run_until("the end of the session is known", |c| {
-        c.peer(sid(3)).state().sessions.get(session.0).is_none_or(crate::session::Session::is_closing)
+        c.peer(sid(3))
+            .state()
+            .unwrap()
+            .sessions
+            .get(session.0)
+            .is_none_or(crate::session::Session::is_closing)
     });
     let late = cluster.begin_connect(sid(3), Some(session));
     cluster.run_for(Duration::from_secs(1));

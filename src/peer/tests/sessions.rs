@@ -470,7 +470,7 @@ fn answered_heartbeat_guarantees_a_full_session_timeout() {
         (0..40).for_each(|_| beat(&mut cluster));
         cluster.isolate(server);
         let cut = cluster.now;
-        while cluster.peer(rival).state().tree.lookup(lock.as_str()).is_some() {
+        while cluster.peer(rival).state().unwrap().tree.lookup(lock.as_str()).is_some() {
             beat(&mut cluster);
             assert!(cluster.now < cut + Duration::from_secs(40), "the session did not expire");
         }

@@ -163,6 +163,8 @@ fn poll_peer(peer: &mut Peer) -> Vec<Effect> {
         });
     let mut effects: Vec<_> = effects.collect();
     // The new state comes first, because the responses among the outputs are compared with it.
-    effects.insert(0, Effect::Applied(peer.state().applied(), peer.state().digest()));
+    if let Some(state) = peer.state() {
+        effects.insert(0, Effect::Applied(state.applied(), state.digest()));
+    }
     effects
 }

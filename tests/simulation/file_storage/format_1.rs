@@ -153,6 +153,30 @@ fn full_disk_is_reported_and_left_as_it_was() {
     assert_eq!(open(&disk), open(&disk_with(&old)));
 }
 
+/// Returns the digest of a peer that has loaded the entries of `log` up to `zxid`.
+fn replayed_digest(config: &PeerConfig, log: &Files, zxid: Zxid) -> u64 {
+    let Content { recovered, mut entries, .. } = open(&disk_with(log)).unwrap();
+    entries.retain(|entry| entry.zxid <= zxid);
+    let epoch_ends = vec![entries.last().unwrap().id()];
+    let all_committed = Recovered { epoch_ends, log: Vec::new(), ..recovered };
+    let mut peer = peer_without_records(config.clone(), all_committed, Now::default()).unwrap();
+    while peer.is_loading()
+        && let Some(output) = peer.poll_output()
+    {
+        let done = match output {
+            Output::Store(StorageTask::ReadLog { after, .. }) => {
+                StorageDone::LogRead { after, entries: std::mem::take(&mut entries) }
+            }
+            Output::Store(StorageTask::SaveAcknowledged(_)) => StorageDone::AcknowledgedSaved,
+            _ => continue,
+        };
+        peer.handle_input(Now::default(), Input::Stored(done));
+    }
+    let status = peer.status(Now::default()).unwrap();
+    assert_eq!(status.applied, zxid);
+    status.digest
+}
+
 /// Otherwise two servers with snapshots at different zxids would have different states after the conversion.
 #[test]
 fn each_snapshot_has_the_state_that_the_entries_before_it_give() {
@@ -161,26 +185,6 @@ fn each_snapshot_has_the_state_that_the_entries_before_it_give() {
     for folder in [LIBRARY, "releases/e7dac91/ensemble/follower"] {
         let (snapshots, log): (Files, Files) =
             fixture(folder).into_iter().partition(|(name, _)| name.starts_with("snapshot-"));
-        let Content { recovered, entries, .. } = open(&disk_with(&log)).unwrap();
-        let epoch_ends = vec![entries.last().unwrap().id()];
-        let all_committed = Recovered { epoch_ends, log: Vec::new(), ..recovered };
-        let mut peer = peer_without_records(config.clone(), all_committed, Now::default()).unwrap();
-        let mut digests = BTreeMap::new();
-        for entry in entries {
-            let Some(Output::Store(StorageTask::ReadLog { after, .. })) =
-                std::iter::from_fn(|| peer.poll_output()).last()
-            else {
-                panic!("the peer does not read {}", entry.zxid)
-            };
-            peer.handle_input(
-                Now::default(),
-                Input::Stored(StorageDone::LogRead { after, entries: vec![entry] }),
-            );
-            let decoded = peer.poll_decoding().unwrap().run();
-            peer.handle_decoded(Now::default(), decoded);
-            let status = peer.status(Now::default());
-            digests.insert(status.applied, status.digest);
-        }
         assert!(snapshots.len() >= 3, "{folder}");
         for (name, bytes) in snapshots {
             let disk = disk_with(&log);
@@ -190,7 +194,11 @@ fn each_snapshot_has_the_state_that_the_entries_before_it_give() {
             state
                 .feed(&SnapshotChunk { zxid, offset: 0, bytes: snapshot.unwrap().into(), last: true })
                 .unwrap();
-            assert_eq!(Some(&state.finish().unwrap().digest()), digests.get(&zxid), "{folder}/{name}");
+            assert_eq!(
+                state.finish().unwrap().digest(),
+                replayed_digest(&config, &log, zxid),
+                "{folder}/{name}"
+            );
         }
     }
 }

@@ -297,7 +297,12 @@ impl Processes {
                 break;
             }
         }
-        let status = peer.status(now(process.clock));
+        let Some(status) = peer.status(now(process.clock)) else {
+            return Err(Violation::new(
+                "NoServerHalts",
+                format!("S{} has not loaded its data", process.server),
+            ));
+        };
         let deadline = peer.poll_timeout();
         if deadline.is_some_and(|deadline| deadline <= process.clock) {
             let what = format!("S{} has a deadline that has already passed", process.server);
