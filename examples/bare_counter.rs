@@ -48,6 +48,8 @@ fn serve(
     let (storage, clock) = (FileStorage::open(dir.join(server.to_string()), options)?, SystemClock::new()?);
     let mut config = ConsensusConfig::new(server, network.keys().copied(), entropy()?);
     config.snapshot_every = 25;
+    // An empty directory may have been wiped, so a server votes with it only if all servers are empty.
+    config.founds_when_all_are_new = true;
     let mut consensus = Consensus::new(config, block_on(storage.recover())?, clock.now())?;
     let (mut counter, mut proposed) = (Counter::default(), 0);
     loop {

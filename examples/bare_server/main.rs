@@ -26,6 +26,7 @@ struct Cluster {
 fn start(id: ServerId, storage: MemoryStorage, now: Now) -> Result<Server> {
     let mut config = ConsensusConfig::new(id, IDS, entropy()?);
     config.snapshot_every = 50;
+    config.founds_when_all_are_new = true;
     Server::start(config, storage, now)
 }
 

@@ -32,9 +32,9 @@ pub struct ConsensusConfig {
     pub election_wait: Duration,
     /// How many entries are delivered between two snapshots; 100,000 by default.
     pub snapshot_every: u64,
-    /// Whether servers with empty storages bootstrap an ensemble, once all members have reported that they have no data; by default
-    /// they do. With `false`, such a server does not vote until a leader has synchronised it, whatever its storage reports.
-    pub may_found: bool,
+    /// Whether a server whose storage is empty and [possibly lost](crate::types::DiskState::MaybeLost) votes once all other members have
+    /// reported that they have no data either. By default it waits for a leader, as a `Peer` does. Set this for the first start.
+    pub founds_when_all_are_new: bool,
     /// Whether the server withholds its vote until a leader has synchronised it. Set this for one start, after its disk was
     /// restored from an older image.
     pub waits_for_sync: bool,
@@ -58,7 +58,7 @@ impl ConsensusConfig {
             init_timeout,
             election_wait: ElectionConfig::majority(server, []).finalize_wait,
             snapshot_every: 100_000,
-            may_found: true,
+            founds_when_all_are_new: false,
             waits_for_sync: false,
             gives_way: true,
         }
@@ -84,6 +84,7 @@ impl ConsensusConfig {
 
     pub(super) fn protocol(&self) -> ProtocolConfig {
         let defaults = ElectionConfig::majority(self.server, self.members());
+        let founders = if self.founds_when_all_are_new { Founders::AllVoters } else { Founders::Declared };
         ProtocolConfig {
             election: ElectionConfig {
                 quorum: Quorum::from(&self.voters),
@@ -101,10 +102,7 @@ impl ConsensusConfig {
             },
             cluster: None,
             gives_way: self.gives_way,
-            founding: FoundingPolicy {
-                waits_for_sync: self.waits_for_sync,
-                ..FoundingPolicy::new(Founders::all_voters_if(self.may_found))
-            },
+            founding: FoundingPolicy { waits_for_sync: self.waits_for_sync, ..FoundingPolicy::new(founders) },
         }
     }
 }

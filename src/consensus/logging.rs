@@ -3,10 +3,23 @@
 use tracing::{debug, info, warn};
 
 use crate::election::MissingVoters;
-use crate::types::ServerId;
+use crate::types::{DiskState, Epoch, Recovered, ServerId};
 use crate::zab::ZabEvent;
 
+use super::ConsensusConfig;
 use super::protocol::Notice;
+
+/// Logs why a voter without data takes no part in an election, if it does not.
+pub(super) fn empty_start(config: &ConsensusConfig, recovered: &Recovered) {
+    let is_empty = recovered.current_epoch == Epoch::ZERO && recovered.disk_state != DiskState::Intact;
+    if is_empty && config.voters.contains(config.server) && !config.founds_when_all_are_new {
+        warn!(
+            server = %config.server,
+            "this server has no data, and does not vote until a leader has synchronised it. If the ensemble is new, set \
+             `ConsensusConfig::founds_when_all_are_new`"
+        );
+    }
+}
 
 #[derive(Debug)]
 pub(super) struct Logger {

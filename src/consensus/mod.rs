@@ -74,6 +74,9 @@ pub use storage_task::{StorageDone, StorageTask};
 /// the `Consensus`, the state, and the answers of all unfinished tasks. Wait for these tasks, open the storage again, and start with
 /// an empty state.
 ///
+/// A storage on a real disk cannot tell a first start from the loss of its data, so an empty server waits for a leader. Set
+/// [`founds_when_all_are_new`](ConsensusConfig::founds_when_all_are_new) to bootstrap an ensemble.
+///
 /// The network may lose, repeat, delay and reorder messages, but must name their true sender. Heartbeats are outputs too, so the
 /// host must not block for longer than a fraction of the [`sync_timeout`](ConsensusConfig::sync_timeout).
 ///
@@ -82,8 +85,9 @@ pub use storage_task::{StorageDone, StorageTask};
 /// # Changing the servers
 ///
 /// 1. Start each new server with the *old* [`voters`](ConsensusConfig::voters), with the new servers as
-///    [`observers`](ConsensusConfig::observers), and with [`may_found`](ConsensusConfig::may_found) off. Servers that know only each
-///    other would found a second ensemble.
+///    [`observers`](ConsensusConfig::observers), and without
+///    [`founds_when_all_are_new`](ConsensusConfig::founds_when_all_are_new). Servers that know only each other would bootstrap a second
+///    ensemble.
 /// 2. Pass the old and the new servers to every server, in [`SetMembers`](ConsensusInput::SetMembers).
 /// 3. Pass [`ChangeVoters`](ConsensusInput::ChangeVoters) to the leader, until [`voters`](Self::voters) shows the change and
 ///    [`leader`](Self::leader) is one of the new voters. A leader that loses its vote first transfers its leadership, and stopping it

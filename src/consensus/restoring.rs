@@ -9,6 +9,7 @@ use crate::types::{Lane, Lineage, LogEntry, Now, Recovered, SeededRng, ServerId,
 
 use super::io::Content;
 use super::loading::{Gap, Loaded, Loading};
+use super::logging;
 use super::running::Running;
 use super::snapshots::{self, CHUNK_LEN};
 use super::{
@@ -123,6 +124,7 @@ impl Restoring {
             },
         )?;
         self.records = Some(records);
+        logging::empty_start(&self.config, &self.recovered);
         Ok(())
     }
 

@@ -92,6 +92,7 @@ impl Net {
         self.rng.fill(&mut config.seed);
         config.observers = self.hosts.keys().copied().skip(self.voters as usize).collect();
         config.snapshot_every = 7;
+        config.founds_when_all_are_new = true;
         let recovered = self.host(server).storage.recover().now_or_never().unwrap().unwrap();
         self.host(server).consensus = Some(Consensus::new(config, recovered, self.now()).unwrap());
     }
@@ -505,5 +506,29 @@ fn log_gives_the_reasons_for_a_lost_link_and_for_not_serving() {
     }
     for reason in ["the learner is silent", "the quorum was lost", "take no part"] {
         assert_eq!(log.lines_with(reason), 1, "{reason}");
+    }
+}
+
+#[test]
+fn empty_server_bootstraps_only_if_that_is_allowed_and_otherwise_says_why_it_waits() {
+    for is_allowed in [false, true] {
+        let (log, storage, mut now) = (CapturedLog::start(), MemoryStorage::with_lost_data(), Now::default());
+        let mut config = ConsensusConfig::new(sid(1), [sid(1)], [0; 32]);
+        assert!(!config.founds_when_all_are_new);
+        config.founds_when_all_are_new = is_allowed;
+        let recovered = storage.recover().now_or_never().unwrap().unwrap();
+        let mut consensus = Consensus::new(config, recovered, now).unwrap();
+        for _ in 0..100 {
+            while let Some(output) = consensus.poll_output() {
+                if let ConsensusOutput::Store(task) = output {
+                    let done = perform(&storage, task).now_or_never().unwrap().unwrap();
+                    consensus.handle_input(now, ConsensusInput::Stored(done));
+                }
+            }
+            now.time += Duration::from_millis(100);
+            consensus.handle_timeout(now);
+        }
+        assert_eq!(consensus.role() == Role::Leading, is_allowed);
+        assert_eq!(log.warnings("founds_when_all_are_new"), usize::from(!is_allowed));
     }
 }

@@ -43,6 +43,7 @@ impl Process {
             config.voters = setup.voters.clone();
             config.observers = (0..setup.servers).map(server_id).collect();
             config.observers.retain(|server| !setup.voters.contains(*server));
+            config.founds_when_all_are_new = true;
             config.snapshot_every = setup.limits.snapshot_every;
             let consensus = Consensus::new(config, recovered, now).expect("the configuration is valid");
             return Ok(Self::Consensus(Box::new(consensus)));

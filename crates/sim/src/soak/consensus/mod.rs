@@ -215,6 +215,7 @@ impl Servers {
         };
         let mut config = ConsensusConfig::new(server, (1..=self.voters).map(ServerId::new), [0; 32]);
         self.rng.fill(&mut config.seed);
+        config.founds_when_all_are_new = true;
         config.observers = (self.voters + 1..=members).map(ServerId::new).collect();
         config.snapshot_every = inner.config.limits.snapshot_every;
         machine.incarnation += 1;
