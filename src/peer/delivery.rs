@@ -24,6 +24,7 @@ pub enum Delivery {
 
 /// The messages of one [`Output::Deliver`](super::Output::Deliver). Iterate over it to get each as a [`Delivery`].
 #[derive(Clone, Debug)]
+#[non_exhaustive]
 pub enum DeliveryBatch {
     /// A message that is no watch event.
     One(Delivery),
