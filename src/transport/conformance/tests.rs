@@ -1,6 +1,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::future::{pending, poll_fn};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::task::Poll;
 
 use bytes::Bytes;
@@ -33,7 +34,7 @@ impl<F: Fn(HubTransport) -> Box<dyn Transport> + Send + Sync> TestNetwork for Wr
 fn check_wrapped(
     wrap: impl Fn(HubTransport) -> Box<dyn Transport> + Send + Sync,
 ) -> Result<usize, Violation> {
-    block_on(cases::run(&WrappedHub(Hub::new(ClusterId::new(1)), wrap), Duration::ZERO))
+    block_on(cases::run(&WrappedHub(Hub::new(ClusterId::new(1)), wrap), Duration::ZERO, &|_| {}))
         .map(|skipped| skipped.len())
 }
 
@@ -94,7 +95,7 @@ fn lost_duplicated_and_delayed_frames_are_allowed() {
             }
         }))
     };
-    assert_eq!(check_wrapped(wrap), Ok(1));
+    assert_eq!(check_wrapped(wrap), Ok(2));
 }
 
 #[test]
@@ -123,6 +124,57 @@ fn limit_below_the_longest_frame_is_a_violation_that_names_the_length() {
         }))
     };
     assert_eq!(check_wrapped(wrap), Err(Violation::LongFrameDropped { len: 16_777_173 }));
+}
+
+#[test]
+fn limit_below_the_longest_frame_is_reported_early_and_rejected_within_twelve_seconds() {
+    /// Counts the pauses, each of which takes a millisecond outside this test.
+    struct Counted(Hub, AtomicUsize);
+
+    #[async_trait]
+    impl TestNetwork for Counted {
+        async fn start(&self, server: ServerId) -> Box<dyn Transport> {
+            Box::new(ChangedSend(self.0.join(server), |end: &HubTransport, to, lane, frame: Bytes| {
+                if frame.len() <= 8 << 20 {
+                    end.send(to, lane, frame);
+                }
+            }))
+        }
+
+        async fn pause(&self) {
+            self.1.fetch_add(1, Ordering::Relaxed);
+        }
+    }
+
+    let (network, lines) = (Counted(Hub::new(ClusterId::new(1)), 0.into()), Mutex::new(Vec::new()));
+    let pauses = || network.1.load(Ordering::Relaxed);
+    let report = |line: &str| lines.lock().push((line.starts_with("still waiting"), pauses() / 1_000));
+    assert!(block_on(cases::run(&network, Duration::ZERO, &report)).is_err());
+    assert_eq!(*lines.lock(), [(false, 0), (true, 2)]);
+    assert!(pauses() < 12_000, "{}", pauses());
+}
+
+#[test]
+fn set_peers_that_drops_all_links_is_a_violation() {
+    /// Closes its connections at each new list, and with them the frames that have not been read.
+    struct Reconnecting(HubTransport);
+
+    #[async_trait]
+    impl Transport for Reconnecting {
+        fn send(&self, to: ServerId, lane: Lane, frame: Bytes) {
+            self.0.send(to, lane, frame);
+        }
+
+        async fn recv(&self) -> Option<(ServerId, Bytes)> {
+            self.0.recv().await
+        }
+
+        fn set_peers(&self, _: &BTreeMap<ServerId, String>) {
+            while self.0.recv().now_or_never().is_some() {}
+        }
+    }
+
+    assert_eq!(check_wrapped(|end| Box::new(Reconnecting(end))), Err(Violation::LostWhenPeersChange));
 }
 
 #[test]
