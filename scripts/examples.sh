@@ -3,8 +3,12 @@
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
-for example in replicas one_service job_queue key_value patterns embedded_quorum on_smol without_tokio custom_transport custom_storage \
-    bare_counter bare_server pure_parts three_peers election_and_zab deterministic_expiry test_your_service; do
+for example in replicas one_service job_queue key_value patterns embedded_quorum on_smol without_tokio custom_transport \
+    bare_counter bare_server pure_parts three_peers peer_host election_and_zab deterministic_expiry test_your_service; do
     printf '\n== %s ==\n' "$example"
     "target/debug/examples/$example"
 done
+
+printf '\n== the default features need no tokio ==\n'
+crates=$(cargo tree --locked --package quorate-examples --edges normal --prefix none)
+! grep '^tokio' <<<"$crates"

@@ -32,7 +32,7 @@ windows() {
     rm -f "$built"/deps/quorate-*.exe
     local flags=(--locked --ignore-rust-version -Zbuild-std --target x86_64-pc-windows-gnu --profile dev --features http,tokio)
     cargo test "${flags[@]}" --no-run --lib
-    cargo build "${flags[@]}" --example embedded_quorum --example custom_storage --example replicas
+    cargo build "${flags[@]}" --example embedded_quorum --example peer_host --example replicas
     export WINEPREFIX=$CARGO_TARGET_DIR/wine WINEDEBUG=-all
     [ -d "$WINEPREFIX" ] || in_wine winecfg -v win10
     # Rust takes its entropy from a library that Wine 8 lacks.
@@ -41,7 +41,7 @@ windows() {
 #include <ntsecapi.h>
 BOOL WINAPI ProcessPrng(PBYTE into, SIZE_T count) { return RtlGenRandom(into, count); }
 END
-    for example in embedded_quorum custom_storage replicas; do
+    for example in embedded_quorum peer_host replicas; do
         in_wine "$built/examples/$example.exe"
     done
     # These tests delete a file that is open. Wine 8 keeps its name until it is closed.
