@@ -25,6 +25,13 @@ const WORDS: &str = include_str!("words.js");
 /// The largest number of trace events that a page shows by default.
 const MAX_EVENTS: usize = 200_000;
 
+/// Returns the name of the running test. The test harness names each thread after its test, and `simulate` appends the seed.
+fn test_name() -> Option<String> {
+    let thread = std::thread::current();
+    let test = thread.name()?.split(',').next()?;
+    (test != "main").then(|| test.to_owned())
+}
+
 /// One run as a self-contained HTML page: a lane for each server and client, calls as bars, messages as arrows, roles and epochs as colours, faults, commits and
 /// violations. [`Display`](fmt::Display) produces the HTML.
 ///
@@ -70,10 +77,9 @@ impl Page {
             title: format!("seed {seed}"),
             facts,
             failure: failure.cloned(),
-            replay: match std::thread::current().name() {
-                // The test harness names each thread after its test.
-                Some(test) if test != "main" => format!("QUORATE_SEED={seed} cargo test {test}"),
-                _ => format!("QUORATE_SEED={seed} cargo test"),
+            replay: match test_name() {
+                Some(test) => format!("QUORATE_SEED={seed} cargo test -- --exact {test}"),
+                None => format!("QUORATE_SEED={seed} cargo test"),
             },
             case: None,
             servers,

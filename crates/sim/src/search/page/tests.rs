@@ -361,3 +361,13 @@ fn fault_lasts_until_another_ends_it() {
     let actors: Vec<_> = recorded.list[0].actors().collect();
     assert_eq!(actors, [1, 2].map(|number| Actor::Server(ServerId::new(number))));
 }
+
+#[test]
+fn command_names_the_test_without_the_seed_of_its_thread() {
+    let command_on = |thread: &str| {
+        let page = || Page::of(&World::with(2, crate::WorldConfig::without_servers()), None).replay;
+        std::thread::Builder::new().name(thread.to_owned()).spawn(page).unwrap().join().unwrap()
+    };
+    assert_eq!(command_on("tests::first, seed 2"), "QUORATE_SEED=2 cargo test -- --exact tests::first");
+    assert_eq!(command_on("main, seed 2"), "QUORATE_SEED=2 cargo test");
+}
