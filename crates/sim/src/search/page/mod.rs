@@ -95,6 +95,7 @@ impl Page {
     }
 
     /// Creates the page of a case that was run. `replay` is the command that runs it again.
+    #[doc(hidden)]
     #[must_use]
     pub fn of_case(case: &Case, report: &SwarmReport, replay: &str) -> Self {
         let kinds: Vec<_> = report.kinds.iter().map(|kind| format!("{kind:?}")).collect();
