@@ -217,12 +217,14 @@ function drawCalls() {
     c.fillStyle = hasFailed || to < 0 ? colours.bad : colours.proposals;
     c.fillRect(left, y - 5, right - left, 10);
     boxes.push({ item: ['call', index], left, right, upper: y - 5, lower: y + 5 });
-    const row = rowEnds[number].findIndex((end) => end < left);
+    const words = data.texts[text].slice(0, 60), wide = c.measureText(words).width + 4;
+    // The last calls are at the right edge, so their labels go to the left.
+    const start = left + wide > width ? left - wide - 4 : left;
+    const row = rowEnds[number].findIndex((end) => end < start);
     if (row < 0) return;
-    const words = data.texts[text].slice(0, 60);
     c.fillRect(left, y, 1, ROW * (row + 1) + 4);
-    c.fillText(words, left + 4, y + ROW * (row + 1));
-    rowEnds[number][row] = left + c.measureText(words).width + 12;
+    c.fillText(words, start + 4, y + ROW * (row + 1));
+    rowEnds[number][row] = start + wide + 8;
   });
   c.font = '12px system-ui, sans-serif';
 }
