@@ -309,3 +309,25 @@ fn everything_restarts_from_disk() {
     }
     assert!(cluster.status(sid(1)).epoch > before.epoch);
 }
+
+#[test]
+fn request_before_the_session_is_open_closes_the_client() {
+    use crate::peer::{
+        ClientRequest, CloseReason, Delivery, DeliveryBatch, Input, Output, Request, SessionRequest,
+    };
+
+    let mut cluster = Cluster::running(3);
+    let (now, client) = (cluster.clock(), crate::types::ClientId::new(77));
+    let session = SessionRequest {
+        resume: None,
+        timeout_millis: 10_000,
+        last_seen: crate::types::Zxid::ZERO,
+        identities: Vec::new(),
+        accepts_read_only: false,
+    };
+    let peer = cluster.peer_mut(sid(1));
+    peer.handle_input(now, Input::Connect(client, session));
+    peer.handle_input(now, Input::Request(ClientRequest { client, tag: 1, request: Request::Ping }));
+    let is_closed = |output| matches!(output, Output::Deliver(to, DeliveryBatch::One(Delivery::Closed(CloseReason::Overloaded))) if to == client);
+    assert!(std::iter::from_fn(|| peer.poll_output()).any(is_closed));
+}

@@ -186,10 +186,11 @@ fn client_with_the_most_held_back_writes_is_closed_instead_of_the_last_one() {
 fn scn_59_requests_without_an_attached_session_have_no_effect() {
     let mut cluster = Cluster::running(1);
     let keeper = cluster.connect(sid(1));
-    let nobody = cluster.begin_connect(sid(1), None);
+    let hasty = cluster.begin_connect(sid(1), None);
     // The client's session is still being created.
-    cluster.send(nobody, write(create("/too-early", CreateMode::PERSISTENT)));
-    cluster.run_until("attached", |c| c.clients[&nobody].connected.is_some());
+    cluster.send(hasty, write(create("/too-early", CreateMode::PERSISTENT)));
+    cluster.run_until("closed early", |c| c.clients[&hasty].closed.is_some());
+    let nobody = cluster.connect(sid(1));
     cluster.send(nobody, Request::CloseSession);
     let late = cluster.send(nobody, write(create("/behind-the-end", CreateMode::PERSISTENT)));
     cluster.run_until("closed", |c| c.clients[&nobody].closed.is_some());
