@@ -12,8 +12,9 @@ pub(super) struct PersistQueue {
 }
 
 impl PersistQueue {
-    pub(super) fn new() -> Self {
-        Self { queue: VecDeque::new(), in_flight: None, next: PersistId::FIRST }
+    /// `first` differs for each start, so that a late answer to an earlier start makes no batch of this one count as durable.
+    pub(super) fn new(first: PersistId) -> Self {
+        Self { queue: VecDeque::new(), in_flight: None, next: first }
     }
 
     pub(super) fn push(&mut self, ticket: PersistId, op: LogOp) {

@@ -139,7 +139,7 @@ impl Protocol {
             zab: Zab::without_replay(zab, recovered, lineage, rng.fork()).with_cluster(cluster),
             wants_election: true,
             loss_at_start,
-            writes: PersistQueue::new(),
+            writes: PersistQueue::new(PersistId::from_random(rng.clone().next_u64())),
             saved_record: SavedRecord::default(),
         }
     }

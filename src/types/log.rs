@@ -72,8 +72,13 @@ pub struct WriteBatch {
 pub struct PersistId(u64);
 
 impl PersistId {
-    /// The id of the first write.
+    /// The id of the first write of a [`Zab`](crate::zab::Zab). A `Peer` or a `Consensus` begins with a different one at each start.
     pub const FIRST: Self = Self(1);
+
+    /// Returns a first id that a different start is unlikely to use. It leaves room for 2⁶³ writes.
+    pub(crate) const fn from_random(number: u64) -> Self {
+        Self(number >> 1)
+    }
 
     /// Returns the id of the next write.
     #[must_use]

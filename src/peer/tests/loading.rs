@@ -207,3 +207,30 @@ fn peer_that_waits_because_its_storage_is_empty_says_so() {
         assert_eq!(log.warnings(&reason), 1);
     }
 }
+
+#[test]
+fn late_answer_to_an_earlier_start_confirms_no_write() {
+    let next_write = |peer: &mut Peer, now: &mut Now| {
+        (0..20).find_map(|_| {
+            while let Some(task) = next_read(peer) {
+                if let StorageTask::Write { id, .. } = task {
+                    return Some(id);
+                }
+            }
+            now.time += Duration::from_millis(10);
+            peer.handle_timeout(*now);
+            None
+        })
+    };
+    let mut now = Now::default();
+    let [mut earlier, mut peer] = [1, 2].map(|start| {
+        let empty = block_on(MemoryStorage::new().recover()).unwrap();
+        peer_without_records(PeerConfig { seed: [start; 32], ..config(1) }, empty, now).unwrap()
+    });
+    let stale = next_write(&mut earlier, &mut now.clone()).unwrap();
+    let own = next_write(&mut peer, &mut now).unwrap();
+    peer.handle_input(now, Input::Stored(StorageDone::Written(stale)));
+    assert_eq!(next_write(&mut peer, &mut now), None);
+    peer.handle_input(now, Input::Stored(StorageDone::Written(own)));
+    assert!(next_write(&mut peer, &mut now).is_some());
+}
