@@ -36,4 +36,6 @@ mod guide {
     struct Machines;
     #[doc = include_str!("../docs/guide/machine-patterns.md")]
     struct MachinePatterns;
+    #[doc = include_str!("../docs/guide/by-hand.md")]
+    struct ByHand;
 }

@@ -106,8 +106,10 @@ struct Threads {
 }
 
 impl FileStorage {
-    /// Prepares `dir` for a server of a new ensemble. Must be called once for each server, before its first start.
-    /// Creates the directory if it does not exist.
+    /// Prepares `dir` for a server of a new ensemble, which then votes although it has no data. Creates the directory if it does not exist.
+    ///
+    /// A first start needs no such step with [`IfEmpty::SyncBeforeVoting`] and
+    /// [`set_founds_when_all_are_new`](crate::peer::PeerConfig::set_founds_when_all_are_new), which is safer.
     ///
     /// Call this function when the ensemble is set up, for instance in an operator's command or behind a flag that is given once.
     /// Do not call it at every start: a server that lost its disk must not start as a new one and vote.

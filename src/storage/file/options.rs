@@ -67,7 +67,8 @@ pub enum IfEmpty {
     #[default]
     Refuse,
     /// Start, but do not vote until a leader has synchronised this server. Use this for a server that lost its data or
-    /// joins an existing ensemble. Until the server is synchronised, its data counts as [possibly
+    /// joins an existing ensemble, and for a first start with
+    /// [`set_founds_when_all_are_new`](crate::peer::PeerConfig::set_founds_when_all_are_new). Until the server is synchronised, its data counts as [possibly
     /// lost](crate::types::DiskState::MaybeLost). It is safe to use this setting at every start, as long as the servers that keep
     /// their data always include a quorum.
     SyncBeforeVoting,
