@@ -11,7 +11,7 @@ use futures::executor::block_on;
 use quorate::election::{Election, ElectionConfig, ElectionOutput, Notification, Vote};
 use quorate::storage::{MemoryStorage, Storage};
 use quorate::types::{Lineage, WriteBatch};
-use quorate::zab::{StepDownReason, Zab, ZabConfig, ZabMessage, ZabOutput};
+use quorate::zab::{Zab, ZabConfig, ZabMessage, ZabOutput};
 use quorate::{SeededRng, ServerId, Time, Zxid};
 
 type Result<T> = std::result::Result<T, Box<dyn std::error::Error>>;
@@ -101,12 +101,7 @@ impl Server {
                     println!("server {} serves in epoch {epoch}, and server {leader} leads", self.id);
                 }
             }
-            ZabOutput::SteppedDown {
-                reason:
-                    reason @ (StepDownReason::Conflict(_)
-                    | StepDownReason::EpochsExhausted
-                    | StepDownReason::LogGap(_)),
-            } => return Err(reason.into()),
+            ZabOutput::SteppedDown { reason } if reason.is_fatal() => return Err(reason.into()),
             ZabOutput::SteppedDown { reason } => {
                 println!("server {} looks for a leader: {reason}", self.id);
                 self.election.stop();

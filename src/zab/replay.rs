@@ -21,18 +21,24 @@ pub(super) struct Replay {
 enum Phase {
     Delivering(VecDeque<LogEntry>),
     Reading,
-    /// The storage lacks the next entry.
-    Failed {
-        is_reported: bool,
-    },
+    /// The server cannot continue. Contains the reason until that is reported.
+    Failed(Option<StepDownReason>),
 }
 
 impl Replay {
     /// Returns the replay that this history needs, if it needs one.
-    pub(super) fn of(recovered: &Recovered) -> Option<Self> {
+    pub(super) fn of(recovered: &Recovered, lineage: &Lineage) -> Option<Self> {
         let delivered = recovered.snapshot.unwrap_or_default();
+        if lineage.tip() != delivered {
+            return Some(Self::failed(delivered, StepDownReason::WrongLineage(delivered)));
+        }
         let last = recovered.prev_log_zxid();
         (delivered < last).then_some(Self { delivered, last, phase: Phase::Delivering(VecDeque::new()) })
+    }
+
+    /// Returns a replay that never completes, so `reason` is the server's last output.
+    pub(super) const fn failed(delivered: Zxid, reason: StepDownReason) -> Self {
+        Self { delivered, last: Zxid::MAX, phase: Phase::Failed(Some(reason)) }
     }
 
     pub(super) const fn delivered(&self) -> Zxid {
@@ -51,7 +57,7 @@ impl Replay {
                     Some(ZabOutput::Deliver { zxid, payload })
                 }
                 Some(_) => {
-                    self.phase = Phase::Failed { is_reported: false };
+                    self.phase = Phase::Failed(Some(StepDownReason::LogGap(self.delivered)));
                     self.poll(lineage)
                 }
                 None => {
@@ -59,11 +65,8 @@ impl Replay {
                     Some(ZabOutput::ReadLog { after: self.delivered, limit: READ_LEN })
                 }
             },
-            Phase::Failed { is_reported: false } => {
-                self.phase = Phase::Failed { is_reported: true };
-                Some(ZabOutput::SteppedDown { reason: StepDownReason::LogGap(self.delivered) })
-            }
-            Phase::Reading | Phase::Failed { is_reported: true } => None,
+            Phase::Failed(reason) => reason.take().map(|reason| ZabOutput::SteppedDown { reason }),
+            Phase::Reading => None,
         }
     }
 
@@ -71,7 +74,7 @@ impl Replay {
     pub(super) fn handle_read(&mut self, after: Zxid, entries: Vec<LogEntry>) {
         if matches!(self.phase, Phase::Reading) && after == self.delivered {
             self.phase = if entries.is_empty() {
-                Phase::Failed { is_reported: false }
+                Phase::Failed(Some(StepDownReason::LogGap(after)))
             } else {
                 Phase::Delivering(entries.into())
             };

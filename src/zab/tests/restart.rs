@@ -65,3 +65,13 @@ fn server_stops_if_its_storage_lacks_the_omitted_entries() {
     let (_, recovered) = used_storage();
     assert_eq!(run(&MemoryStorage::new(), recovered, &[]), Err(StepDownReason::LogGap(Zxid::ZERO)));
 }
+
+#[test]
+fn lineage_that_does_not_end_at_the_snapshot_stops_the_server() {
+    let (storage, mut recovered) = used_storage();
+    let zxid = recovered.prev_log_zxid();
+    recovered.snapshot = Some(zxid);
+    let reason = run(&storage, recovered, &["d"]).unwrap_err();
+    assert_eq!(reason, StepDownReason::WrongLineage(zxid));
+    assert!(reason.is_fatal());
+}
