@@ -159,3 +159,26 @@ fn remote_client_fails_over_between_the_addresses_of_one_name() {
         }
     });
 }
+
+#[test]
+fn task_of_one_host_crashes_and_restarts_a_different_host() {
+    quorate_sim::check_with(0..2, &WorldConfig::without_servers(), async |world: World| {
+        let (started, mut starts) = tokio::sync::mpsc::unbounded_channel();
+        let victim = world.host("victim", move |_| {
+            started.send(()).unwrap();
+            std::future::pending::<std::io::Result<()>>()
+        });
+        starts.recv().await.unwrap();
+        let operator = world.host("operator", move |_| {
+            let victim = victim.clone();
+            async move {
+                victim.crash();
+                assert!(!victim.is_running());
+                victim.restart();
+                std::io::Result::Ok(())
+            }
+        });
+        starts.recv().await.unwrap();
+        operator.exited().await;
+    });
+}

@@ -1,5 +1,6 @@
 //! What a process on a host has in place of the operating system.
 
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
@@ -61,6 +62,22 @@ pub(super) struct Machine {
     pub(super) rng: Mutex<SeededRng>,
     pub(super) sigterm: Arc<Sigterm>,
     pub(super) watcher: HostWatcher,
+}
+
+thread_local! {
+    static CURRENT: RefCell<Option<Arc<Machine>>> = const { RefCell::new(None) };
+}
+
+impl Machine {
+    /// Returns the machine whose process is running on this thread.
+    pub(super) fn current() -> Option<Arc<Self>> {
+        CURRENT.with_borrow(Clone::clone)
+    }
+
+    /// Returns the previous one.
+    pub(super) fn set_current(machine: Option<Arc<Self>>) -> Option<Arc<Self>> {
+        CURRENT.replace(machine)
+    }
 }
 
 impl Platform for Machine {

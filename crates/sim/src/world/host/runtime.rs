@@ -17,11 +17,12 @@ use futures::task::AtomicWaker;
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::time::Instant;
 
-use quorate::hooks::{Observers, Platform, observe_clients, substitute_platform};
+use quorate::hooks::{Observers, observe_clients, substitute_platform};
 use quorate::types::Time;
 
 use super::clients_runtime::ClientsRuntime;
 use super::exit::ExitGuard;
+use super::machine::Machine;
 use crate::env::IN_RUNTIME_ADVICE;
 use crate::env::executor::ForeignWakes;
 use crate::env::report::panics;
@@ -67,7 +68,7 @@ pub(super) struct HostRuntime {
     name: Arc<str>,
     timeline: Timeline,
     observers: Observers,
-    platform: Arc<dyn Platform>,
+    machine: Arc<Machine>,
     /// Set from outside when a task of the runtime has been woken.
     pump: Arc<Signal>,
     /// Set when the runtime has nothing to do. That keeps it from moving its clock to the next timer.
@@ -85,7 +86,7 @@ impl HostRuntime {
     pub(super) fn new(
         world: &World,
         actor: Actor,
-        platform: Arc<dyn Platform>,
+        machine: Arc<Machine>,
         pump: Arc<Signal>,
     ) -> Result<Self, Failure> {
         if is_inside_runtime() {
@@ -120,7 +121,7 @@ impl HostRuntime {
             name,
             timeline,
             observers,
-            platform,
+            machine,
             pump,
             idle,
             has_started_thread,
@@ -135,7 +136,7 @@ impl HostRuntime {
         if !world.inner().hosts.network.conditions().has_clients_runtime {
             return Ok(self);
         }
-        let second = Self::new(world, self.actor, Arc::clone(&self.platform), Arc::clone(&self.pump))?;
+        let second = Self::new(world, self.actor, Arc::clone(&self.machine), Arc::clone(&self.pump))?;
         clients.begin(second.runtime.handle().clone());
         Ok(Self { clients: Some((Box::new(second), Arc::clone(clients))), ..self })
     }
@@ -175,7 +176,8 @@ impl HostRuntime {
     fn run_until_idle(&self) -> Result<(), Failure> {
         let at = self.executor.now();
         let _exit_guard = ExitGuard::new(Arc::clone(&self.name));
-        let outer = substitute_platform(Some(Arc::clone(&self.platform)));
+        let outer = substitute_platform(Some(Arc::clone(&self.machine) as _));
+        let outer_machine = Machine::set_current(Some(Arc::clone(&self.machine)));
         self.executor.set_outer_waker(Some(Arc::clone(&self.pump).into()));
         let outer_observers = observe_clients(Some(Arc::clone(&self.observers)));
         let outer_wakes = ForeignWakes::set_current(Some(self.foreign_wakes.clone()));
@@ -192,6 +194,7 @@ impl HostRuntime {
         ForeignWakes::set_current(outer_wakes);
         observe_clients(outer_observers);
         self.executor.set_outer_waker(None);
+        Machine::set_current(outer_machine);
         substitute_platform(outer);
         match panics.into_iter().next() {
             Some(what) => {
