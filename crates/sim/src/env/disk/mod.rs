@@ -329,8 +329,16 @@ impl SimDisk {
         state
     }
 
-    fn handle(&self, file: u64, incarnation: u64, open: Arc<()>) -> Box<dyn File> {
-        Box::new(SimFile { disk: self.clone(), file, incarnation, _open: open, _lock: None })
+    pub(crate) fn open_file(&self, name: &str) -> io::Result<SimFile> {
+        let mut state = self.state.lock();
+        state.check(None)?;
+        let file = state.names.get(name).copied().ok_or(io::ErrorKind::NotFound)?;
+        let open = state.data(file)?.open.clone();
+        Ok(self.handle(file, state.incarnation, open))
+    }
+
+    fn handle(&self, file: u64, incarnation: u64, open: Arc<()>) -> SimFile {
+        SimFile { disk: self.clone(), file, incarnation, _open: open, _lock: None }
     }
 
     /// Runs an operation that changes the disk, with the fault that is planned for it. `work` performs the operation.
@@ -405,15 +413,11 @@ impl FileSystem for SimDisk {
             (state.new_file(data), state.incarnation, open)
         };
         self.name_change(NameChange::Create { name: name.to_owned(), file })?;
-        Ok(self.handle(file, incarnation, open))
+        Ok(Box::new(self.handle(file, incarnation, open)))
     }
 
     fn open(&self, name: &str) -> io::Result<Box<dyn File>> {
-        let mut state = self.state.lock();
-        state.check(None)?;
-        let file = state.names.get(name).copied().ok_or(io::ErrorKind::NotFound)?;
-        let open = state.data(file)?.open.clone();
-        Ok(self.handle(file, state.incarnation, open))
+        Ok(Box::new(self.open_file(name)?))
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
@@ -470,7 +474,7 @@ impl FileSystem for SimDisk {
     }
 }
 
-struct SimFile {
+pub(crate) struct SimFile {
     disk: SimDisk,
     file: u64,
     incarnation: u64,
@@ -479,6 +483,30 @@ struct SimFile {
 }
 
 impl SimFile {
+    /// Returns how often the file was changed.
+    #[cfg(feature = "tokio-no-provider")]
+    pub(crate) fn changes(&self) -> io::Result<u64> {
+        Ok(self.disk.state.lock().data(self.file)?.changes)
+    }
+
+    /// Makes this many of the file's changes durable. A sync that takes time covers only those before its start.
+    pub(crate) fn sync_first(&self, changes: u64) -> io::Result<()> {
+        self.disk.operate(
+            Some(self.incarnation),
+            OperationKind::Sync,
+            |_| {},
+            |state| {
+                if let Ok(data) = state.data(self.file) {
+                    data.pending.clear();
+                }
+            },
+            |state| {
+                state.data(self.file)?.sync(changes);
+                Ok(())
+            },
+        )
+    }
+
     fn change(&self, change: Change) -> io::Result<()> {
         let torn = change.clone();
         let kind = match &change {
@@ -543,20 +571,7 @@ impl File for SimFile {
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        self.disk.operate(
-            Some(self.incarnation),
-            OperationKind::Sync,
-            |_| {},
-            |state| {
-                if let Ok(data) = state.data(self.file) {
-                    data.pending.clear();
-                }
-            },
-            |state| {
-                state.data(self.file)?.sync();
-                Ok(())
-            },
-        )
+        self.sync_first(u64::MAX)
     }
 
     fn len(&self) -> io::Result<u64> {

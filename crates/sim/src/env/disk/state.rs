@@ -47,6 +47,8 @@ pub(super) struct FileData {
     pub(super) cached: Vec<u8>,
     pub(super) durable: Vec<u8>,
     pub(super) pending: Vec<Change>,
+    /// How many changes there have been. The last ones are `pending`.
+    pub(super) changes: u64,
     /// Shared with every handle: a removed file is kept while a handle is open.
     pub(super) open: Arc<()>,
 }
@@ -147,10 +149,13 @@ impl FileData {
     pub(super) fn change(&mut self, change: Change) {
         Self::apply(&mut self.cached, &change);
         self.pending.push(change);
+        self.changes += 1;
     }
 
-    pub(super) fn sync(&mut self) {
-        for change in self.pending.drain(..) {
+    /// Makes the first `changes` of all changes durable.
+    pub(super) fn sync(&mut self, changes: u64) {
+        let later = self.changes.saturating_sub(changes) as usize;
+        for change in self.pending.drain(..self.pending.len().saturating_sub(later)) {
             Self::apply(&mut self.durable, &change);
         }
     }

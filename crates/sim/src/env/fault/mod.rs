@@ -1,5 +1,6 @@
 //! Single faults, as data. A world applies them.
 
+mod cut;
 mod description;
 
 use std::fmt;
@@ -13,6 +14,7 @@ use quorate::types::ServerId;
 use crate::env::text::{duration, servers};
 use crate::{Impairment, LinkFaults, Rate};
 
+pub(crate) use cut::{Traffic, Way};
 pub(crate) use description::describe_fault;
 
 /// A fault, or the end of one, for [`World::apply`](crate::World::apply) and [`Plan`](crate::Plan). A fault that does

@@ -26,6 +26,8 @@ pub(crate) struct Timeline {
 pub(crate) struct TimelineState {
     /// Whether entries are kept. The clients and the sessions are always followed.
     is_recording: bool,
+    /// Whether a fault is being injected that has its entry already. Only its losses are added then.
+    is_muted: bool,
     /// The names of hosts, and of the servers on them.
     pub(crate) names: BTreeMap<Actor, Arc<str>>,
     /// The process whose code runs now.
@@ -86,6 +88,12 @@ pub(crate) enum EntryKind {
     Notice,
     /// A line of `tracing`.
     Log,
+    /// The user's code has opened or closed a connection.
+    Socket,
+    /// The user's code has changed the name or the length of a file.
+    File,
+    /// What a power cut has done to a file of the user's code.
+    Loss,
 }
 
 impl Timeline {
@@ -104,7 +112,7 @@ impl Timeline {
     pub(crate) fn begin(&self, actor: Actor, kind: EntryKind, text: impl FnOnce() -> String) -> u64 {
         let mut state = self.lock();
         let number = state.next_number();
-        if state.is_recording {
+        if state.is_recording && (!state.is_muted || kind == EntryKind::Loss) {
             let entry = Entry {
                 number,
                 actor,
@@ -143,11 +151,11 @@ impl Timeline {
         self.end(self.begin(actor, kind, text), |_| ());
     }
 
-    /// Runs `action`, and begins no entry for what it does.
+    /// Runs `action`, and begins no entry for what it does, except for the data that it destroys.
     pub(crate) fn without_entries(&self, action: impl FnOnce()) {
-        let was_recording = std::mem::take(&mut self.lock().is_recording);
+        let was_muted = std::mem::replace(&mut self.lock().is_muted, true);
         action();
-        self.lock().is_recording = was_recording;
+        self.lock().is_muted = was_muted;
     }
 
     /// Runs code of a process. Its lines of `tracing` get the name of the process and the virtual time.

@@ -339,7 +339,7 @@ function drawMarks() {
     const y = target.y - target.band / 2 - 14;
     const name = data.kinds[kind];
     c.fillStyle = ['Down', 'Ended', 'Unopened', 'WriteFailed', 'PeerMisbehaved', 'RolledBack'].includes(name) ? colours.bad
-      : ['DiskHangs', 'LinkReset', 'NotServing', 'SnapshotNotSaved', 'Session'].includes(name) ? colours.fault
+      : ['DiskHangs', 'LinkReset', 'NotServing', 'SnapshotNotSaved', 'Session', 'Loss'].includes(name) ? colours.fault
         : ['ElectionStarted', 'VoteChanged', 'Elected', 'RoleChanged'].includes(name) ? colours.votes : colours.text;
     c.beginPath();
     c.arc(px, y, 3, 0, 7);

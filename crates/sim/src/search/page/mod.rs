@@ -25,6 +25,16 @@ const WORDS: &str = include_str!("words.js");
 /// The largest number of trace events that a page shows by default.
 const MAX_EVENTS: usize = 200_000;
 
+/// The entries that a page shows as marks on their lanes.
+const MARKED: [EntryKind; 6] = [
+    EntryKind::Session,
+    EntryKind::Notice,
+    EntryKind::Log,
+    EntryKind::Socket,
+    EntryKind::File,
+    EntryKind::Loss,
+];
+
 /// Returns the name of the running test. The test harness names each thread after its test, and `simulate` appends the seed.
 fn test_name() -> Option<String> {
     let thread = std::thread::current();
@@ -181,12 +191,10 @@ impl Page {
         let before = self.events.partition_point(|event| event.at <= until);
         let mut story =
             Story::read(self.events.get(..before).unwrap_or_default(), &self.names.keys().copied().collect());
-        story.marks.extend(self.entries_of(&[EntryKind::Session, EntryKind::Notice, EntryKind::Log]).map(
-            |entry| {
-                let kind = <&str>::from(entry.kind).to_owned();
-                Mark { actor: entry.actor, at: entry.began, kind, text: entry.text.clone(), number: 0 }
-            },
-        ));
+        story.marks.extend(self.entries_of(&MARKED).map(|entry| {
+            let kind = <&str>::from(entry.kind).to_owned();
+            Mark { actor: entry.actor, at: entry.began, kind, text: entry.text.clone(), number: 0 }
+        }));
         story.marks.sort_by_key(|mark| mark.at);
         let lanes = self.lanes(&story);
         let lane = |actor: Actor| {

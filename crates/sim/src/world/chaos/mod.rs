@@ -32,6 +32,8 @@ use state::{POLL, Restriction};
 use strike::Moment;
 use victim::Victim;
 
+#[cfg(feature = "tokio-no-provider")]
+pub(crate) use explore::{kind::Place, points::IoPoint};
 pub(crate) use shrink::{shorten, shrink};
 pub(crate) use state::Chaos;
 pub(crate) use strike::Strike;

@@ -1,10 +1,9 @@
 //! What a process on a host has in place of the operating system.
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
@@ -18,25 +17,13 @@ use quorate::transport::tcp::TransportError;
 use quorate::types::{ClusterId, SeededRng, ServerId};
 
 use super::checks::Starting;
+use super::disks::Disks;
 use super::network::Interface;
+use super::own_io::OwnIo;
 use super::sigterm::Sigterm;
 use super::watcher::HostWatcher;
 use crate::disk::SimDisk;
 use crate::{SimClock, StorageConfig};
-
-/// The directories of a host, each on a disk of its own.
-#[derive(Default)]
-pub(super) struct Disks(Mutex<BTreeMap<PathBuf, SimDisk>>);
-
-impl Disks {
-    pub(super) fn get(&self, dir: &Path) -> SimDisk {
-        self.0.lock().entry(dir.to_owned()).or_default().clone()
-    }
-
-    pub(super) fn each(&self, action: impl FnMut(&SimDisk)) {
-        self.0.lock().values().for_each(action);
-    }
-}
 
 /// The locks on the files of one disk.
 struct DiskLocks {
@@ -62,6 +49,7 @@ pub(super) struct Machine {
     pub(super) rng: Mutex<SeededRng>,
     pub(super) sigterm: Arc<Sigterm>,
     pub(super) watcher: HostWatcher,
+    pub(super) own_io: OwnIo,
 }
 
 thread_local! {
@@ -72,6 +60,23 @@ impl Machine {
     /// Returns the machine whose process is running on this thread.
     pub(super) fn current() -> Option<Arc<Self>> {
         CURRENT.with_borrow(Clone::clone)
+    }
+
+    /// Like [`current`](Self::current), for a call of `net` or `fs`.
+    pub(super) fn of_caller() -> io::Result<Arc<Self>> {
+        Self::current().ok_or_else(|| {
+            io::Error::other("the sockets and files of `quorate_sim` work only on a host; run this code with `World::host`")
+        })
+    }
+
+    /// Fails unless the caller runs in this machine's process.
+    pub(super) fn check_caller(self: &Arc<Self>) -> io::Result<()> {
+        if Arc::ptr_eq(self, &Self::of_caller()?) {
+            return Ok(());
+        }
+        Err(io::Error::other(
+            "a socket or file of `quorate_sim` works only on its own host, in the process that has opened it",
+        ))
     }
 
     /// Returns the previous one.

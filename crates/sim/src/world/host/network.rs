@@ -3,8 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::ops::RangeInclusive;
 use std::sync::Arc;
-use std::task::Waker;
+use std::task::{Poll, Waker};
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -16,10 +17,13 @@ use quorate::hooks::{AddressParts, Incoming, Stream, StreamNetwork};
 use quorate::types::{SeededRng, Time};
 
 use super::conditions::{Addresses, Conditions};
+use super::cuts::{Cut, Cuts, WORLD_SERVERS};
+use super::pipe::End;
 use super::runtime::Signal;
 use super::{pipe, quorum};
+use crate::env::fault::Traffic;
 use crate::world::world::WeakWorld;
-use crate::{Executor, Latency, World};
+use crate::{Executor, LinkFaults, World};
 
 /// The address of the first process, in the range that is reserved for tests.
 const FIRST_IP: Ipv4Addr = Ipv4Addr::new(198, 18, 0, 1);
@@ -27,7 +31,11 @@ const FIRST_IP: Ipv4Addr = Ipv4Addr::new(198, 18, 0, 1);
 /// How long an address stays free before another process may get it.
 const REUSE_AFTER: Duration = Duration::from_millis(100);
 
-type Accepted = io::Result<(Box<dyn Stream>, String)>;
+/// The ports that the system assigns, as on Linux.
+const FREE_PORTS: RangeInclusive<u16> = 32_768..=60_999;
+
+/// The connections that arrive at a port.
+pub(super) type Arrivals = mpsc::UnboundedReceiver<End>;
 
 #[derive(Clone, Default)]
 pub(super) struct HostNetwork(Arc<Mutex<State>>);
@@ -39,8 +47,7 @@ struct State {
     processes: Vec<Attached>,
     /// For each address: the index of the last process that had it.
     owners: BTreeMap<IpAddr, usize>,
-    /// The hosts that are cut off, each with the host that it cannot reach, or `None` for all.
-    cuts: BTreeSet<(u64, Option<u64>)>,
+    cuts: Cuts,
     /// The pairs of hosts that have had a connection, in both orders.
     contacts: BTreeSet<(u64, u64)>,
     /// The readers whose data is held up by a cut.
@@ -55,8 +62,16 @@ struct Attached {
     ended: Option<Time>,
     /// Whether its machine has lost power.
     is_silent: bool,
-    ports: BTreeMap<u16, mpsc::UnboundedSender<Accepted>>,
+    ports: BTreeMap<u16, Port>,
+    /// How many ports the system has assigned.
+    assigned_ports: usize,
     pump: Arc<Signal>,
+}
+
+struct Port {
+    /// The address to which it is bound, which may be unspecified.
+    ip: IpAddr,
+    arrivals: mpsc::UnboundedSender<End>,
 }
 
 /// The access of one process to the network.
@@ -67,17 +82,20 @@ pub(super) struct Interface {
     ip: IpAddr,
     pump: Arc<Signal>,
     executor: Executor,
-    latency: Latency,
+    links: LinkFaults,
     rng: Mutex<SeededRng>,
 }
 
-/// The way from one process to another.
+/// The way between two processes.
 pub(super) struct Route {
     network: HostNetwork,
-    /// `None` stands for one of the world's own servers.
+    /// The process that has connected, and the other one. `None` stands for one of the world's own servers.
     ends: [Option<usize>; 2],
+    /// Their addresses, in the same order.
+    pub(super) addresses: [SocketAddr; 2],
+    traffic: Traffic,
     pub(super) executor: Executor,
-    pub(super) latency: Latency,
+    pub(super) links: LinkFaults,
 }
 
 impl HostNetwork {
@@ -107,17 +125,17 @@ impl HostNetwork {
             ended: None,
             is_silent: false,
             ports: BTreeMap::new(),
+            assigned_ports: 0,
             pump: Arc::clone(&pump),
         });
-        let (executor, latency) = (world.inner().executor().clone(), world.inner().config.links.latency);
         Interface {
             network: self.clone(),
             world: world.weak(),
             process,
             ip,
             pump,
-            executor,
-            latency,
+            executor: world.inner().executor().clone(),
+            links: world.inner().config.links,
             rng: Mutex::new(rng),
         }
     }
@@ -146,17 +164,19 @@ impl HostNetwork {
         self.0.lock().addresses_of(name, now)
     }
 
+    /// Returns whether no partition separates the servers of two hosts.
     pub(super) fn are_connected(&self, one: u64, other: u64) -> bool {
-        self.0.lock().are_connected(one, other)
+        let cuts = &self.0.lock().cuts;
+        cuts.lets_pass(one, other, Traffic::All) && cuts.lets_pass(other, one, Traffic::All)
     }
 
-    pub(super) fn cut(&self, host: u64, from: Option<u64>) {
-        self.0.lock().cuts.insert((host, from));
+    pub(super) fn cut(&self, cut: Cut) {
+        self.0.lock().cuts.add(cut);
     }
 
     pub(super) fn heal(&self, host: u64) {
         let mut state = self.0.lock();
-        state.cuts.retain(|(one, other)| *one != host && *other != Some(host));
+        state.cuts.heal(host);
         let held_up = std::mem::take(&mut state.held_up);
         drop(state);
         held_up.into_iter().for_each(Waker::wake);
@@ -166,12 +186,6 @@ impl HostNetwork {
 impl State {
     fn owner(&mut self, ip: IpAddr) -> Option<&mut Attached> {
         self.processes.get_mut(*self.owners.get(&ip)?)
-    }
-
-    /// Returns whether no partition separates two hosts.
-    fn are_connected(&self, one: u64, other: u64) -> bool {
-        let cuts = [(one, None), (other, None), (one, Some(other)), (other, Some(one))];
-        one == other || !cuts.iter().any(|cut| self.cuts.contains(cut))
     }
 
     fn record_contact(&mut self, processes: [usize; 2]) {
@@ -226,20 +240,45 @@ impl State {
     }
 }
 
+impl Attached {
+    fn is_listening_at(&self, port: u16) -> bool {
+        self.ports.get(&port).is_some_and(|port| !port.arrivals.is_closed())
+    }
+
+    fn assign_port(&mut self) -> io::Result<u16> {
+        for _ in FREE_PORTS {
+            let port = FREE_PORTS.start() + (self.assigned_ports % FREE_PORTS.len()) as u16;
+            self.assigned_ports += 1;
+            if !self.is_listening_at(port) {
+                return Ok(port);
+            }
+        }
+        Err(io::ErrorKind::AddrInUse.into())
+    }
+}
+
 impl Route {
-    /// Returns whether data gets through. If not, wakes `waker` when that may have changed.
-    pub(super) fn is_open(&self, waker: &Waker) -> bool {
+    /// Returns whether data gets through from the end with this index. If not, wakes `waker` when that may have changed.
+    pub(super) fn carries_from(&self, index: usize, waker: &Waker) -> bool {
         let mut state = self.network.0.lock();
         let host = |end: Option<usize>| {
-            let Some(end) = end else { return Some(u64::MAX) };
+            let Some(end) = end else { return Some(WORLD_SERVERS) };
             state.processes.get(end).filter(|process| !process.is_silent).map(|process| process.host)
         };
-        let [Some(one), Some(other)] = self.ends.map(host) else { return false };
-        let is_open = state.are_connected(one, other);
+        let [Some(first), Some(second)] = self.ends.map(host) else { return false };
+        let (from, to) = if index == 0 { (first, second) } else { (second, first) };
+        let is_open = state.cuts.lets_pass(from, to, self.traffic);
         if !is_open {
             state.held_up.push(waker.clone());
         }
         is_open
+    }
+
+    /// Returns the name of the host at the end with this index.
+    pub(super) fn name_of(&self, index: usize) -> String {
+        let state = self.network.0.lock();
+        let process = self.ends.get(index).and_then(|end| state.processes.get((*end)?));
+        process.map_or_else(|| quorum::DOMAIN.to_owned(), |process| process.name.clone())
     }
 }
 
@@ -253,19 +292,80 @@ impl Interface {
         Arc::clone(&self.pump)
     }
 
+    /// Listens at all addresses.
     pub(super) fn listen(&self, port: u16) -> io::Result<Incoming> {
-        let mut state = self.network.0.lock();
-        let process = state.processes.get_mut(self.process).ok_or(io::ErrorKind::AddrNotAvailable)?;
-        if process.ports.get(&port).is_some_and(|listener| !listener.is_closed()) {
+        let (arrivals, _) = self.bind((Ipv4Addr::UNSPECIFIED, port).into())?;
+        let accept = |end: End| {
+            let from = end.peer_address().to_string();
+            Ok((Box::new(end) as Box<dyn Stream>, from))
+        };
+        Ok(arrivals.map(accept).boxed())
+    }
+
+    /// Returns the connections to this address, and the address with its assigned port.
+    pub(super) fn bind(&self, address: SocketAddr) -> io::Result<(Arrivals, SocketAddr)> {
+        let ip = address.ip();
+        if !ip.is_unspecified() && !ip.is_loopback() && ip != self.ip {
+            return Err(io::ErrorKind::AddrNotAvailable.into());
+        }
+        let State { processes, cuts, .. } = &mut *self.network.0.lock();
+        let process = processes.get_mut(self.process).ok_or(io::ErrorKind::AddrNotAvailable)?;
+        let port = if address.port() == 0 { process.assign_port()? } else { address.port() };
+        if process.is_listening_at(port) {
             return Err(io::ErrorKind::AddrInUse.into());
         }
-        let (sender, receiver) = mpsc::unbounded();
-        process.ports.insert(port, sender);
-        Ok(receiver.boxed())
+        let (arrivals, receiver) = mpsc::unbounded();
+        process.ports.insert(port, Port { ip, arrivals });
+        cuts.add_listener(process.host);
+        Ok((receiver, SocketAddr::new(ip, port)))
+    }
+
+    /// Opens a connection. Across a partition, waits until that has healed.
+    pub(super) async fn open(&self, address: SocketAddr, traffic: Traffic) -> io::Result<End> {
+        let is_local = address.ip().is_loopback() || address.ip().is_unspecified();
+        let ip = if is_local { self.ip } else { address.ip() };
+        self.executor.sleep(self.round_trip()).await;
+        let other = self.network.0.lock().answering_at(ip);
+        if other.is_none() && self.world.upgrade().is_none_or(|world| quorum::server_at(&world, ip).is_none())
+        {
+            return std::future::pending().await;
+        }
+        let own_ip = if is_local && traffic == Traffic::Own { address.ip() } else { self.ip };
+        let own_port =
+            self.network.0.lock().processes.get_mut(self.process).map_or(Ok(0), Attached::assign_port)?;
+        let route = Route {
+            network: self.network.clone(),
+            ends: [Some(self.process), other],
+            addresses: [SocketAddr::new(own_ip, own_port), address],
+            traffic,
+            executor: self.executor.clone(),
+            links: self.links,
+        };
+        std::future::poll_fn(|context| {
+            let is_open = route.carries_from(0, context.waker()) && route.carries_from(1, context.waker());
+            if is_open { Poll::Ready(()) } else { Poll::Pending }
+        })
+        .await;
+        let Some(other) = other else {
+            let (near, far) = pipe::pair(route, [self.pump(), Arc::default()], &mut self.rng.lock());
+            quorum::serve(&self.world.upgrade().ok_or(io::ErrorKind::ConnectionRefused)?, address, far)?;
+            return Ok(near);
+        };
+        let listener = self.network.0.lock().processes.get(other).and_then(|process| {
+            let port = process.ports.get(&address.port())?;
+            let is_bound = port.ip.is_unspecified() || port.ip == address.ip();
+            is_bound.then(|| (port.arrivals.clone(), Arc::clone(&process.pump)))
+        });
+        let (listener, pump) = listener.ok_or(io::ErrorKind::ConnectionRefused)?;
+        let (near, far) = pipe::pair(route, [self.pump(), Arc::clone(&pump)], &mut self.rng.lock());
+        listener.unbounded_send(far).map_err(|_| io::ErrorKind::ConnectionRefused)?;
+        pump.set();
+        self.network.0.lock().record_contact([self.process, other]);
+        Ok(near)
     }
 
     fn round_trip(&self) -> Duration {
-        self.latency.draw(&mut self.rng.lock()) * 2
+        self.links.latency.draw(&mut self.rng.lock()) * 2
     }
 }
 
@@ -293,35 +393,8 @@ impl StreamNetwork for Interface {
     }
 
     async fn connect(&self, resolved: &str) -> io::Result<Box<dyn Stream>> {
-        let address: SocketAddr = resolved.parse().map_err(|_| io::ErrorKind::InvalidInput)?;
-        let ip = if address.ip().is_loopback() { self.ip } else { address.ip() };
-        self.executor.sleep(self.round_trip()).await;
-        let other = self.network.0.lock().answering_at(ip);
-        if other.is_none() && self.world.upgrade().is_none_or(|world| quorum::server_at(&world, ip).is_none())
-        {
-            return std::future::pending().await;
-        }
-        let (network, executor) = (self.network.clone(), self.executor.clone());
-        let route = Route { network, ends: [Some(self.process), other], executor, latency: self.latency };
-        std::future::poll_fn(|context| {
-            if route.is_open(context.waker()) { ().into() } else { std::task::Poll::Pending }
-        })
-        .await;
-        let Some(other) = other else {
-            let (near, far) = pipe::pair(route, [self.pump(), Arc::default()], &mut self.rng.lock());
-            quorum::serve(&self.world.upgrade().ok_or(io::ErrorKind::ConnectionRefused)?, address, far)?;
-            return Ok(Box::new(near));
-        };
-        let listener = self.network.0.lock().processes.get(other).and_then(|process| {
-            Some((process.ports.get(&address.port())?.clone(), Arc::clone(&process.pump)))
-        });
-        let (listener, pump) = listener.ok_or(io::ErrorKind::ConnectionRefused)?;
-        let (near, far) = pipe::pair(route, [self.pump(), Arc::clone(&pump)], &mut self.rng.lock());
-        let accepted = (Box::new(far) as _, SocketAddr::new(self.ip, 0).to_string());
-        listener.unbounded_send(Ok(accepted)).map_err(|_| io::ErrorKind::ConnectionRefused)?;
-        pump.set();
-        self.network.0.lock().record_contact([self.process, other]);
-        Ok(Box::new(near))
+        let address = resolved.parse().map_err(|_| io::ErrorKind::InvalidInput)?;
+        Ok(Box::new(self.open(address, Traffic::All).await?))
     }
 }
 

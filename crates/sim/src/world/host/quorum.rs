@@ -15,7 +15,7 @@ use crate::env::executor::TokioTimers;
 use crate::{Actor, SimServer, World};
 
 /// The name of all servers together.
-const DOMAIN: &str = "quorum";
+pub(super) const DOMAIN: &str = "quorum";
 
 const PORT: u16 = 2181;
 

@@ -50,19 +50,38 @@ pub(in crate::world::chaos) struct Point {
     is_long: bool,
 }
 
+/// A moment in the use of a socket or a file. Each use visits it, so it has its name ready.
+pub(crate) struct IoPoint {
+    pub(in crate::world::chaos) place: Place,
+    pub(in crate::world::chaos) key: u64,
+    /// The end of a sentence about its process.
+    pub(in crate::world::chaos) text: String,
+}
+
+impl IoPoint {
+    pub(crate) fn new(place: Place, text: String) -> Self {
+        Self { place, key: key_of(&text), text }
+    }
+}
+
+/// Returns the hash of a point's name.
+pub(in crate::world::chaos) fn key_of(text: &str) -> u64 {
+    XxHash3_64::oneshot(point_name(text).as_bytes())
+}
+
 impl Points {
-    pub(in crate::world::chaos) fn visit(&mut self, now: Time, place: Place, text: &str) -> Point {
+    pub(in crate::world::chaos) fn visit(&mut self, now: Time, place: Place, key: u64) -> Point {
         let active = self.active + now.since(self.last_visit).min(LAP);
         self.active = active;
         self.last_visit = now;
-        let point = self.point(place, text);
+        let point = self.point(place, key);
         point.visits = point.visits.saturating_add(1);
         point.seen = active;
         *point
     }
 
     pub(super) fn end_wait(&mut self, text: &str, length: Duration) {
-        self.point(Place::Wait, text).is_long = length >= LONG_WAIT;
+        self.point(Place::Wait, key_of(text)).is_long = length >= LONG_WAIT;
     }
 
     /// Draws how far the program runs before a fault strikes.
@@ -81,8 +100,13 @@ impl Points {
         Aim { kind, focus, distance: range * rng.below(1_000) as f64 / 1_000.0, passed: 0.0, began: None }
     }
 
-    fn point(&mut self, place: Place, text: &str) -> &mut Point {
-        let mut key = (place, XxHash3_64::oneshot(point_name(text).as_bytes()));
+    /// Returns whether the program has used a socket or a file.
+    pub(super) fn has_io(&self) -> bool {
+        self.known.last_key_value().is_some_and(|((place, _), _)| *place >= Place::Unsynced)
+    }
+
+    fn point(&mut self, place: Place, key: u64) -> &mut Point {
+        let mut key = (place, key);
         if self.known.len() >= MAX_POINTS && !self.known.contains_key(&key) {
             key = (place, 0);
         }
@@ -158,7 +182,7 @@ mod tests {
         for _ in 0..600 {
             aim.get_or_insert_with(|| points.aim(Kind::Kill, Focus::AllPoints, &mut rng));
             for (name, millis) in waits {
-                let point = points.visit(now, Place::Wait, name);
+                let point = points.visit(now, Place::Wait, key_of(name));
                 if aim.take_if(|aim| aim.strikes(Actor::Client(0), point)).is_some() {
                     *struck.entry(name).or_default() += 1;
                 }
@@ -185,7 +209,7 @@ mod tests {
             // Names with digits would all be one point.
             let name: String =
                 number.to_string().bytes().map(|digit| char::from(digit - b'0' + b'g')).collect();
-            points.visit(Time::ZERO, Place::BeforeRead, &name);
+            points.visit(Time::ZERO, Place::BeforeRead, key_of(&name));
         }
         assert_eq!(points.known.len(), MAX_POINTS + 1);
     }

@@ -16,6 +16,7 @@ use quorate::peer::Request;
 use quorate::types::Time;
 
 use super::kind::Place;
+use super::points::key_of;
 use super::position::{Origin, Position};
 use crate::env::executor::WatchedWaker;
 use crate::env::wording::calls::describe_request;
@@ -93,7 +94,7 @@ impl Follower {
         }
         let call = describe_request(request);
         if !is_bookkeeping(&call) {
-            self.chaos.lock().visit(self.executor.now(), self.process, place, &call);
+            self.chaos.lock().visit(self.executor.now(), self.process, place, key_of(&call));
         }
     }
 
@@ -116,7 +117,7 @@ impl Follower {
 
     /// Returns whether a fault strikes.
     fn offer_wait(&self, place: Place, text: String) -> bool {
-        self.chaos.lock().visit(self.executor.now(), self.process, place, &text);
+        self.chaos.lock().visit(self.executor.now(), self.process, place, key_of(&text));
         self.chaos.offer(self.process, place.moment(), || text)
     }
 }

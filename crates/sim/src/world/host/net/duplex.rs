@@ -1,17 +1,15 @@
-//! Connections for the service's own protocols, on a [host](crate::World::host). Requires the feature `tokio`.
-//!
-//! They have the world's names, latency, partitions and kills, like the connections between servers. A connection is a
-//! [`DuplexStream`], which hyper and tonic take as it is. With the feature `axum`, `axum::serve` takes a [`Listener`].
+//! Connections as [`DuplexStream`]s, for code that is generic over its streams.
 
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::pin::Pin;
-use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use futures::StreamExt as _;
-use quorate::hooks::{Incoming, Platform, Stream, connect_in_turn, simulated_platform};
+use quorate::hooks::{Incoming, Platform as _, Stream, connect_in_turn};
 use tokio::io::{DuplexStream, copy_bidirectional, duplex};
+
+use crate::world::host::machine::Machine;
 
 /// How many bytes a connection buffers on its host, in each direction.
 const BUFFER_LEN: usize = 64 << 10;
@@ -22,29 +20,28 @@ pub struct Listener {
     address: SocketAddr,
 }
 
-/// Listens at a port of the current host.
+/// Listens at a port of the current host, for code that takes any stream. `explore` aims no faults at these connections; it does at those
+/// of a [`TcpListener`](super::TcpListener).
 ///
 /// # Errors
 ///
 /// Returns an error if the port is in use, or the caller does not run on a host.
 pub fn listen(port: u16) -> io::Result<Listener> {
     let address = (Ipv4Addr::UNSPECIFIED, port).into();
-    let incoming =
-        host()?.listen(address).map_err(|error| io::Error::new(io::ErrorKind::AddrInUse, error))?;
+    let incoming = Machine::of_caller()?
+        .listen(address)
+        .map_err(|error| io::Error::new(io::ErrorKind::AddrInUse, error))?;
     Ok(Listener { incoming, address })
 }
 
-/// Connects to `name:port` or `ip:port`. Across a partition, this waits until that has healed.
+/// Connects to `name:port` or `ip:port`, for code that takes any stream. Across a partition, this waits until that has healed.
+/// `explore` aims no faults at this connection; it does at a [`TcpStream`](super::TcpStream).
 ///
 /// # Errors
 ///
 /// Returns an error if the name is unknown, nothing listens there, or the caller does not run on a host.
 pub async fn connect(address: impl AsRef<str>) -> io::Result<DuplexStream> {
-    connect_in_turn(&*host()?.network(), address.as_ref(), 0).await.map(relay)
-}
-
-fn host() -> io::Result<Arc<dyn Platform>> {
-    simulated_platform().ok_or_else(|| io::Error::other("only code on a host of a world has this network"))
+    connect_in_turn(&*Machine::of_caller()?.network(), address.as_ref(), 0).await.map(relay)
 }
 
 /// Returns a stream that a task of this host connects to `far`. A broken connection ends it.
