@@ -9,7 +9,7 @@ use futures::future::BoxFuture;
 use parking_lot::Mutex;
 
 use super::{FileLocks, Platform, StartingServer};
-use crate::node::{Clock, Monitor};
+use crate::node::{Clock, Monitor, NodeConnector};
 use crate::storage::FileStorageOptions;
 use crate::storage::fs::FileSystem;
 use crate::transport::links::{Incoming, StreamNetwork, TransportError};
@@ -69,5 +69,9 @@ impl Platform for WithCustomClock {
 
     fn observe(&self, server: StartingServer<'_>) -> Option<Arc<dyn Monitor>> {
         self.base.observe(server)
+    }
+
+    fn started(&self, server: NodeConnector) {
+        self.base.started(server);
     }
 }

@@ -20,7 +20,7 @@ use std::sync::{Arc, LazyLock};
 use futures::channel::oneshot;
 use futures::future::BoxFuture;
 
-use crate::node::{Clock, Monitor, SystemClock, entropy};
+use crate::node::{Clock, Monitor, NodeConnector, SystemClock, entropy};
 use crate::peer::PeerConfig;
 use crate::storage::fs::{FileSystem, OsFileSystem};
 use crate::storage::{FileStorageOptions, IfEmpty, Storage};
@@ -74,6 +74,9 @@ pub trait Platform: Send + Sync {
     fn observe(&self, _server: StartingServer<'_>) -> Option<Arc<dyn Monitor>> {
         None
     }
+
+    /// Learns of a server that has started, so that the clients of a test can reach it.
+    fn started(&self, _server: NodeConnector) {}
 }
 
 /// A server that is about to start.

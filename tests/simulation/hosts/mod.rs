@@ -6,6 +6,7 @@ mod chroots;
 mod demotion;
 mod deployments;
 mod dials;
+mod embedded_clients;
 mod ended_sessions;
 mod expiry;
 mod fleets;

@@ -15,6 +15,8 @@ use quorate::recipes::across_sessions;
 #[cfg(feature = "tokio-no-provider")]
 use crate::Host;
 use crate::env::report::timeline::EntryKind;
+#[cfg(feature = "tokio-no-provider")]
+use crate::world::world::WeakWorld;
 use crate::{Actor, Failure, Process, World};
 
 const OK_AFTER_EXPIRY: &str = "returns `Ok` after the expiry, so it never runs again; in production and with `explore`, it would restart";
@@ -29,6 +31,7 @@ pub(super) struct Worker {
 #[cfg(feature = "tokio-no-provider")]
 impl World {
     /// Creates a [host](Self::host) that runs `work` with a client of the world's servers. Requires the feature `tokio`.
+    /// In a world without servers, the client connects to those on its hosts, as that of [`client`](Self::client) does.
     ///
     /// `work` starts again with a new client after its session has expired, as in [`across_sessions`], and after each restart of the
     /// host. Any other error fails the world. If it returns `Ok`, it never runs again: its session is closed, and the host exits.
@@ -45,16 +48,30 @@ impl World {
     }
 
     fn boxed_worker(&self, name: &str, work: Arc<Work>) -> Host {
-        self.demand_servers("`worker`", "use `host` and `Client::connect`");
-        let (servers, work) =
-            (crate::world::host::connection_string(self), supervised(self, name.to_owned(), work));
+        let work = supervised(self, name.to_owned(), work);
+        let (world, servers) = (self.weak(), crate::world::host::connection_string(self));
         self.host(name, move |_| {
-            let (servers, work) = (servers.clone(), Arc::clone(&work));
-            let connect = move || Client::builder(&servers).into_future();
-            across_sessions(connect, move |client| work(client))
-                .map(|ended| ended.unwrap_or_else(|error| Err(error.to_string())))
+            let (world, servers, work) = (world.clone(), servers.clone(), Arc::clone(&work));
+            let connect = move || connect_worker(world.clone(), servers.clone());
+            across_sessions(connect, move |client| work(client)).map(Result::flatten)
         })
     }
+}
+
+/// Connects the current host to the world's own `servers` or, if there are none, to those on its hosts.
+#[cfg(feature = "tokio-no-provider")]
+async fn connect_worker(world: WeakWorld, servers: String) -> Result<Client, String> {
+    if !servers.is_empty() {
+        return Client::builder(&servers).await.map_err(|error| error.to_string());
+    }
+    let world = world.upgrade().ok_or("the world has ended")?;
+    let Some(Actor::Client(host)) = world.inner().timeline.lock().running else {
+        return Err("no host is running".to_owned());
+    };
+    let (client, driver) =
+        world.embedded_client(host, world.client_options()).map_err(|error| error.to_string())?;
+    tokio::spawn(driver);
+    Ok(client)
 }
 
 impl Process {

@@ -318,6 +318,9 @@ impl World {
     }
 
     /// Creates a client with the default options in a new process. It can connect to all servers.
+    ///
+    /// In a world [without servers](WorldConfig::without_servers), it connects to those that its hosts start with `Server::builder`, and needs
+    /// no secret for that. Its calls wait until one of them is serving.
     #[must_use]
     pub fn client(&self) -> quorate::client::Client {
         self.process().client()

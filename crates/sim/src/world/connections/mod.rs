@@ -44,7 +44,11 @@ pub(crate) struct ClientLinks {
     /// The timers for the remote client protocol. `None` if the clients connect in-process.
     #[cfg(feature = "tokio-no-provider")]
     pub(super) timers: Option<Arc<TokioTimers>>,
+    /// Holds up the traffic of one connection while a partition separates its ends.
+    gate: Option<Arc<Gate>>,
 }
+
+type Gate = dyn Fn(&Waker) -> Poll<()> + Send + Sync;
 
 struct ClientLinksState {
     rng: SeededRng,
@@ -93,6 +97,7 @@ impl ClientLinks {
             state,
             #[cfg(feature = "tokio-no-provider")]
             timers: None,
+            gate: None,
         }
     }
 
@@ -148,6 +153,21 @@ impl ClientLinks {
     pub(super) fn open(&self, server: ServerId, request: SessionRequest) -> Result<Connection, OpenError> {
         let node = self.reachable_node(server).ok_or(OpenError::Stopped)?;
         self.connect(server, request, |request| node.open(request))
+    }
+
+    /// Like [`open`](Self::open), for a server on a host.
+    #[cfg(feature = "tokio-no-provider")]
+    pub(crate) fn open_through(
+        self,
+        gate: Arc<Gate>,
+        server: ServerId,
+        request: SessionRequest,
+        connector: &dyn quorate::node::Connector,
+    ) -> Result<Connection, OpenError> {
+        if self.state.lock().blocked {
+            return Err(OpenError::Stopped);
+        }
+        Self { gate: Some(gate), ..self }.connect(server, request, |request| connector.open(request))
     }
 
     /// Returns the node of a server, unless it is down or the links are blocked.
@@ -300,6 +320,6 @@ impl Future for Unblocked<'_> {
             state.waiting.push(context.waker().clone());
             return Poll::Pending;
         }
-        Poll::Ready(())
+        self.links.gate.as_ref().map_or(Poll::Ready(()), |gate| gate(context.waker()))
     }
 }

@@ -10,7 +10,7 @@ use futures::future::BoxFuture;
 use parking_lot::Mutex;
 
 use quorate::hooks::{FileLocks, Incoming, LockedFile, Platform, StartingServer, StreamNetwork};
-use quorate::node::{Clock, Monitor};
+use quorate::node::{Clock, Monitor, NodeConnector};
 use quorate::storage::fs::FileSystem;
 use quorate::storage::{FileStorageOptions, IfEmpty};
 use quorate::transport::tcp::TransportError;
@@ -126,6 +126,10 @@ impl Platform for Machine {
 
     fn sigterm(&self) -> BoxFuture<'static, ()> {
         self.sigterm.listen()
+    }
+
+    fn started(&self, server: NodeConnector) {
+        self.watcher.add_server(self.number, server);
     }
 
     fn observe(&self, server: StartingServer<'_>) -> Option<Arc<dyn Monitor>> {

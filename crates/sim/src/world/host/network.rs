@@ -170,6 +170,15 @@ impl HostNetwork {
         cuts.lets_pass(one, other, Traffic::All) && cuts.lets_pass(other, one, Traffic::All)
     }
 
+    /// Like [`are_connected`](Self::are_connected). If they are not, wakes `waker` when that may have changed.
+    pub(super) fn poll_connected(&self, one: u64, other: u64, waker: &Waker) -> Poll<()> {
+        if self.are_connected(one, other) {
+            return Poll::Ready(());
+        }
+        self.0.lock().held_up.push(waker.clone());
+        Poll::Pending
+    }
+
     pub(super) fn cut(&self, cut: Cut) {
         self.0.lock().cuts.add(cut);
     }

@@ -6,7 +6,7 @@ use std::sync::{Arc, Once};
 
 use parking_lot::Mutex;
 
-use quorate::node::Monitor;
+use quorate::node::{Monitor, NodeConnector};
 use quorate::peer::{Halt, Input, Output, Status};
 use quorate::types::{ClusterId, Now, Zxid};
 
@@ -115,6 +115,13 @@ impl Watcher {
 impl HostWatcher {
     pub(super) fn new(world: &World, actor: Actor, name: &Arc<str>) -> Self {
         Self { world: world.weak(), actor, name: Arc::clone(name) }
+    }
+
+    /// Lets the world's clients reach a server that has started on this host.
+    pub(super) fn add_server(&self, number: u64, server: NodeConnector) {
+        if let Some(world) = self.world.upgrade() {
+            world.inner().hosts.embedded.add(number, server);
+        }
     }
 
     /// Returns the monitor for a server that starts now, and wraps its storage. `disk` has its directory.
