@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use quorate::types::Time;
+use quorate::types::{SessionId, Time};
 
 use super::state::POLL;
 use super::strike::{Effect, Moment, Strike};
@@ -22,8 +22,7 @@ impl World {
             chaos.lock().victims.remove(&actor);
             return;
         };
-        let mut sessions = timeline.lock().sessions.clone();
-        sessions.retain(|_, session| session.process == actor);
+        let sessions = self.sessions_of(actor);
         // In a later run, the fault must be waiting when its call comes.
         let lead = Duration::from_millis((strike.moment != Moment::AtOnce).into());
         strike = victim.closest(strike);
@@ -42,7 +41,11 @@ impl World {
         }
         chaos.lock().struck.push(strike.clone());
         self.count_fault(if strike.moment == Moment::AtOnce { "chaos" } else { "chaos_at_call" });
-        let text = self.describe_strike(&strike, call);
+        #[cfg(feature = "tokio-no-provider")]
+        if let Effect::Blackout { others, prelude } = strike.effect {
+            return self.inject_blackout(actor, strike, (others, prelude), call);
+        }
+        let text = self.describe_strike(actor, &strike, call);
         let entry = timeline.begin(actor, EntryKind::Fault, || text);
         let affected =
             if strike.effect == Effect::Outage { self.claim_servers(actor) } else { vec![(actor, victim)] };
@@ -58,10 +61,7 @@ impl World {
                 world.sleep(world.longest_timeout()).await;
             }
             if strike.expires {
-                world
-                    .await_sessions(|| sessions.keys().all(|id| !timeline.lock().sessions.contains_key(id)))
-                    .await;
-                chaos.lock().spared = None;
+                world.await_expiry(&sessions).await;
             }
             world.sleep(strike.length).await;
             for (actor, victim) in affected {
@@ -73,12 +73,29 @@ impl World {
         });
     }
 
+    pub(super) fn sessions_of(&self, process: Actor) -> Vec<SessionId> {
+        let timeline = self.inner().timeline.lock();
+        timeline
+            .sessions
+            .iter()
+            .filter(|(_, session)| session.process == process)
+            .map(|(id, _)| *id)
+            .collect()
+    }
+
+    /// Waits until these sessions have expired, and then stops sparing the servers.
+    pub(super) async fn await_expiry(&self, sessions: &[SessionId]) {
+        let timeline = &self.inner().timeline;
+        self.await_sessions(|| sessions.iter().all(|id| !timeline.lock().sessions.contains_key(id))).await;
+        self.inner().chaos.lock().spared = None;
+    }
+
     /// Makes all that run a server the victims of an outage that has struck at `origin`, unless they have a different fault.
     fn claim_servers(&self, origin: Actor) -> Vec<(Actor, Victim)> {
         let mut claimed = Vec::new();
         for actor in self.running_servers().into_keys() {
             if let Some(victim) = Victim::of(self, actor)
-                && (actor == origin || self.inner().chaos.lock().victims.insert(actor))
+                && (actor == origin || self.inner().chaos.lock().claim(actor))
             {
                 claimed.push((actor, victim));
             }
@@ -102,10 +119,19 @@ impl World {
         }
     }
 
-    fn describe_strike(&self, strike: &Strike, call: &str) -> String {
+    #[cfg_attr(
+        not(feature = "tokio-no-provider"),
+        expect(unused_variables, reason = "only a host has peers")
+    )]
+    pub(super) fn describe_strike(&self, victim: Actor, strike: &Strike, call: &str) -> String {
         let effect = match strike.effect {
             Effect::Crash => "is killed",
-            Effect::PowerLoss => "loses power",
+            Effect::PowerLoss | Effect::Blackout { .. } => "loses power",
+            Effect::SlowSync => "finishes no more syncs",
+            #[cfg(feature = "tokio-no-provider")]
+            Effect::CutFromPeers(way, traffic) => &self.describe_cut(victim, way, traffic),
+            #[cfg(not(feature = "tokio-no-provider"))]
+            Effect::CutFromPeers(..) => "is cut off",
             Effect::Pause => "is paused",
             Effect::Isolation => "is cut off",
             Effect::Lag => "lags behind the other servers",

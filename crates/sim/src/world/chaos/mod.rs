@@ -5,9 +5,11 @@
 //! | `strike` | the faults that a seed draws |
 //! | `explore` | the faults that are aimed at the distinct calls and waits of a program |
 //! | `observer`, `state` | how a fault meets a call |
-//! | `injection`, `victim` | what it does to a server, a process or a host, and how it is healed |
+//! | `injection`, `victim`, `blackout` | what it does to a server, a process or a host, and how it is healed |
 //! | `shrink` | the search for the faults that matter |
 
+#[cfg(feature = "tokio-no-provider")]
+mod blackout;
 mod explore;
 mod injection;
 mod observer;
@@ -74,6 +76,11 @@ impl World {
     /// that they had lost. Some faults overlap, so that a paused process misses the restart or the whole term of a different one. An outage
     /// of all servers ends the leases while the sessions survive. The faults of `chaos` are mixed in, and every seventh seed is an ordinary
     /// chaos, as is a world that has no running worker or host yet. All of quorate's guarantees hold throughout, so correct code passes.
+    ///
+    /// If the hosts use the modules `net` or `fs`, faults also strike between a write and its sync, between a sync and the
+    /// reply, and at each kind of message. Hosts lose power, alone or together, and their syncs stall. A host is cut off from its *peers*, the hosts
+    /// that listen at a port, while its clients still reach it. Some cuts go one way, or spare quorate's own links. These faults add up to
+    /// seven session timeouts and 90 seconds. [Spare](crate::Process::spare) your load generators, so that they attract none.
     ///
     /// From this call on, a worker that returns `Ok` after its session has expired starts again, as it does in production.
     ///
@@ -230,7 +237,9 @@ impl World {
 
     /// Returns the processes at work, except those that are running without a worker.
     fn workers_and_hosts(&self) -> BTreeSet<Actor> {
-        let mut all = self.inner().chaos.lock().at_work.clone();
+        let chaos = self.inner().chaos.lock();
+        let mut all = &chaos.at_work - &chaos.exempt;
+        drop(chaos);
         all.retain(
             |actor| !matches!(Victim::of(self, *actor), Some(Victim::Process(it)) if !it.has_worker()),
         );

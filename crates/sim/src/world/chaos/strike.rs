@@ -5,6 +5,7 @@ use std::time::Duration;
 use quorate::types::SeededRng;
 
 use crate::Actor;
+use crate::env::fault::{Traffic, Way};
 
 /// A fault that is drawn in advance. Unless it has struck before, its victim and its call are found when it is due.
 #[derive(Clone, Debug)]
@@ -54,6 +55,24 @@ pub(super) enum Effect {
     /// A host is cut off from this other host only.
     #[cfg(feature = "tokio-no-provider")]
     Partition(Actor),
+    /// A host is cut off from its peers, while its clients still reach it.
+    CutFromPeers(Way, Traffic),
+    /// The syncs of a host's own files do not end.
+    SlowSync,
+    /// The victim and this many other hosts with own files lose power at the same moment.
+    Blackout {
+        others: usize,
+        prelude: Option<Prelude>,
+    },
+}
+
+/// What happens shortly before a blackout. Each widens the gap between what a host has seen and what is durable elsewhere.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Prelude {
+    /// The syncs of all those hosts stall for this long.
+    SlowSync(Duration),
+    /// The victim is cut off from its peers for this long.
+    CutFromPeers(Duration, Traffic),
 }
 
 impl Strike {

@@ -34,6 +34,11 @@ impl Victim {
     pub(super) fn closest(&self, wanted: Strike) -> Strike {
         let effect = match (self, wanted.effect) {
             (Self::Server(_), Effect::Shutdown) => Effect::Crash,
+            (Self::Server(_) | Self::Process(_), Effect::CutFromPeers(..)) => Effect::Isolation,
+            (Self::Server(_) | Self::Process(_), Effect::SlowSync) => Effect::Pause,
+            (Self::Server(_) | Self::Process(_), Effect::Blackout { .. }) => {
+                return self.closest(Strike { effect: Effect::PowerLoss, ..wanted });
+            }
             (Self::Process(process), Effect::Crash | Effect::PowerLoss | Effect::Shutdown) => {
                 if process.has_worker() { Effect::Crash } else { Effect::Pause }
             }
@@ -69,7 +74,9 @@ impl Victim {
             #[cfg(feature = "tokio-no-provider")]
             Self::Host(host) => match effect {
                 Effect::Crash => host.crash(),
-                Effect::PowerLoss => host.power_loss(),
+                Effect::PowerLoss | Effect::Blackout { .. } => host.power_loss(),
+                Effect::CutFromPeers(way, traffic) => host.cut_from_peers(way, traffic),
+                Effect::SlowSync => host.set_syncs_stalled(true),
                 Effect::Shutdown => host.send_sigterm(),
                 Effect::Pause => host.pause(),
                 Effect::Isolation | Effect::Lag | Effect::Outage => host.isolate(),
@@ -100,9 +107,16 @@ impl Victim {
             },
             #[cfg(feature = "tokio-no-provider")]
             Self::Host(host) => match effect {
-                Effect::Crash | Effect::PowerLoss | Effect::Shutdown => host.restart(),
+                Effect::Crash | Effect::PowerLoss | Effect::Shutdown | Effect::Blackout { .. } => {
+                    host.restart()
+                }
                 Effect::Pause => host.resume(),
-                Effect::Isolation | Effect::Lag | Effect::Outage | Effect::Partition(_) => host.rejoin(),
+                Effect::SlowSync => host.set_syncs_stalled(false),
+                Effect::Isolation
+                | Effect::Lag
+                | Effect::Outage
+                | Effect::Partition(_)
+                | Effect::CutFromPeers(..) => host.rejoin(),
             },
         }
     }

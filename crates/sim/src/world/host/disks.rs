@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Component, Path, PathBuf};
+use std::task::{Context, Poll, Waker};
 
 use parking_lot::Mutex;
 
@@ -19,8 +20,8 @@ struct State {
     directories: BTreeSet<PathBuf>,
     /// The files that the user's code has changed, by directory and name, each with the time of its last sync.
     own_files: BTreeMap<(PathBuf, String), Option<Time>>,
-    /// No sync of the user's code ends before this time.
-    stalled_until: Time,
+    /// While the syncs of the user's code stall: the tasks that wait for them.
+    stalled: Option<Vec<Waker>>,
 }
 
 impl Disks {
@@ -77,12 +78,18 @@ impl Disks {
         !self.0.lock().own_files.is_empty()
     }
 
-    pub(super) fn stalled_until(&self) -> Time {
-        self.0.lock().stalled_until
+    pub(super) fn set_stalled(&self, is_stalled: bool) {
+        let waiting = std::mem::replace(&mut self.0.lock().stalled, is_stalled.then(Vec::new));
+        for waker in waiting.into_iter().flatten() {
+            waker.wake();
+        }
     }
 
-    pub(super) fn stall_until(&self, end: Time) {
-        self.0.lock().stalled_until = end;
+    /// Is pending while syncs stall.
+    pub(super) fn poll_sync(&self, context: &Context<'_>) -> Poll<()> {
+        let Some(waiting) = &mut self.0.lock().stalled else { return Poll::Ready(()) };
+        waiting.push(context.waker().clone());
+        Poll::Pending
     }
 
     /// Cuts the power of all disks. Returns a sentence about each of the user's files that this has changed.

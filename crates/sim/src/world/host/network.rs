@@ -179,6 +179,10 @@ impl HostNetwork {
         Poll::Pending
     }
 
+    pub(super) fn is_peer(&self, host: u64) -> bool {
+        self.0.lock().cuts.is_peer(host)
+    }
+
     pub(super) fn cut(&self, cut: Cut) {
         self.0.lock().cuts.add(cut);
     }

@@ -51,6 +51,7 @@ pub(in crate::world::chaos) struct Point {
 }
 
 /// A moment in the use of a socket or a file. Each use visits it, so it has its name ready.
+#[cfg(feature = "tokio-no-provider")]
 pub(crate) struct IoPoint {
     pub(in crate::world::chaos) place: Place,
     pub(in crate::world::chaos) key: u64,
@@ -58,6 +59,7 @@ pub(crate) struct IoPoint {
     pub(in crate::world::chaos) text: String,
 }
 
+#[cfg(feature = "tokio-no-provider")]
 impl IoPoint {
     pub(crate) fn new(place: Place, text: String) -> Self {
         Self { place, key: key_of(&text), text }
@@ -93,6 +95,7 @@ impl Points {
                 if self.active < LAP { weight.max(INITIAL_WEIGHT) } else { weight }
             }
             Focus::NewPoints => 1.5,
+            Focus::Next => 24.0,
             // Most recoveries are short, but the end of a long one must also be reached.
             Focus::RarePoints | Focus::NextOf(_) if rng.chance(1, 5) => 12.0,
             Focus::RarePoints | Focus::NextOf(_) => 4.0,
@@ -133,6 +136,8 @@ pub(super) enum Focus {
     NewPoints,
     /// The next few points of one process.
     NextOf(Actor),
+    /// The next few dozen points of all processes.
+    Next,
 }
 
 /// A fault that is looking for its point.
@@ -156,6 +161,7 @@ impl Aim {
             Focus::NewPoints if point.visits <= RARE => 0.2,
             Focus::RarePoints if point.visits <= RARE => 1.0,
             Focus::NextOf(wanted) if wanted == process => 1.0,
+            Focus::Next => 1.0,
             Focus::NewPoints | Focus::RarePoints | Focus::NextOf(_) => 0.0,
         };
         let has_seen_lap = point.seen >= *self.began.get_or_insert(point.seen) + LAP;

@@ -1,4 +1,5 @@
 use std::fmt;
+use std::future::poll_fn;
 use std::io::{self, SeekFrom};
 use std::path::Path;
 use std::pin::Pin;
@@ -120,9 +121,7 @@ impl File {
         io.pass(&self.syncing);
         let latency = io.disk_latency.draw(&mut io.rng.lock());
         io.executor.sleep(latency * SYNC_LATENCIES + disk.sync_delay()).await;
-        while io.executor.now() < machine.disks.stalled_until() {
-            io.executor.sleep_until(machine.disks.stalled_until()).await;
-        }
+        poll_fn(|context| machine.disks.poll_sync(context)).await;
         match &self.target {
             Target::Directory(disk) => disk.sync_dir()?,
             Target::File(_, file) => {
@@ -180,7 +179,7 @@ impl File {
     }
 
     async fn begin(&self) -> io::Result<()> {
-        std::future::poll_fn(|context| self.poll_begin(context)).await
+        poll_fn(|context| self.poll_begin(context)).await
     }
 
     fn poll_begin(&self, context: &Context<'_>) -> Poll<io::Result<()>> {

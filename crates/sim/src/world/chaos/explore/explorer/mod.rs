@@ -1,6 +1,7 @@
 //! Runs the steps of a seed's scenarios.
 
 mod overlaps;
+mod own_io;
 
 use std::future::poll_fn;
 use std::sync::Weak;
@@ -29,10 +30,15 @@ const REST: Duration = Duration::from_secs(1);
 /// then end within the time that `explore` documents.
 const APPENDIX: Duration = Duration::from_secs(30);
 
-/// The two parts of a round, which have different deadlines.
+/// How long, beside six session timeouts, the steps for sockets and files may inject faults.
+const IO_TIME: Duration = Duration::from_secs(60);
+
+/// The parts of a round, which have different deadlines.
 #[derive(Clone, Copy)]
 enum Part {
     Scenarios,
+    /// The steps for sockets and files, which have begun at this time.
+    Io(Time),
     Appendix,
 }
 
@@ -44,6 +50,8 @@ struct Explorer<'a> {
     duration: Duration,
     round: u32,
     part: Part,
+    /// How long the steps for sockets and files have taken, if they have run.
+    io_time: Option<Duration>,
     /// The world's own generator must yield the same numbers in a run that follows a script.
     rng: SeededRng,
 }
@@ -54,8 +62,17 @@ impl World {
         let (chaos, began) = (&self.inner().chaos, self.now());
         let round = chaos.lock().round;
         let rng = SeededRng::seed_from_u64(!self.seed() ^ (u64::from(round) << 40));
-        let mut explorer =
-            Explorer { world: self, chaos, caller, began, duration, round, part: Part::Scenarios, rng };
+        let mut explorer = Explorer {
+            world: self,
+            chaos,
+            caller,
+            began,
+            duration,
+            round,
+            part: Part::Scenarios,
+            io_time: None,
+            rng,
+        };
         let Some(scenarios) = scenarios(self.seed(), round) else { return false };
         if explorer.processes().is_empty() {
             return false;
@@ -82,6 +99,7 @@ impl Explorer<'_> {
         for step in steps {
             self.world.restrict_faults(self.caller);
             self.run(*step).await;
+            self.run_io_steps().await;
         }
     }
 
@@ -299,9 +317,10 @@ impl Explorer<'_> {
         let timeout = self.world.longest_timeout();
         let overtime = match self.part {
             Part::Scenarios => 2 * timeout.max(Duration::from_secs(10)),
+            Part::Io(began) => return began + 6 * timeout + IO_TIME,
             Part::Appendix => timeout + APPENDIX,
         };
-        self.began + self.duration + overtime
+        self.began + self.duration + overtime + self.io_time.unwrap_or_default()
     }
 
     fn is_over(&self) -> bool {
