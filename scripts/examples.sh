@@ -3,7 +3,7 @@
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
-for example in replicas one_service job_queue key_value patterns embedded_quorum on_smol without_tokio custom_transport \
+for example in replicas replicated_log one_service job_queue key_value patterns embedded_quorum on_smol without_tokio custom_transport \
     bare_counter bare_server pure_parts three_peers peer_host election_and_zab deterministic_expiry test_your_service; do
     printf '\n== %s ==\n' "$example"
     "target/debug/examples/$example"
