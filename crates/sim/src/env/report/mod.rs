@@ -5,8 +5,9 @@
 //! | `trace` | the events of the servers, and their hash |
 //! | `timeline`, `logs` | what a user's processes did and logged |
 //! | `panics` | the panics on this thread |
-//! | `narrative` | the text of a failed run |
+//! | `narrative`, `digest` | the text of a failed run, and what it keeps if it would be too long |
 
+mod digest;
 mod logs;
 mod narrative;
 pub(crate) mod panics;

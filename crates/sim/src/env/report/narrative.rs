@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use quorate::types::Time;
 
-use super::timeline::{Entry, EntryKind, TimelineState};
+use super::digest::digest;
+use super::timeline::{Entry, EntryKind, TimelineState, is_of_recipe};
 use crate::Actor;
 use crate::env::wording::calls::shape_of;
 
@@ -25,6 +26,9 @@ const ROUTINE: usize = 8;
 /// How many of the latest faults, and of the latest entries about sessions, are shown.
 const MILESTONES: usize = 16;
 
+/// How many lines say what the processes await.
+const MAX_WAITS: usize = 5;
+
 /// A call that takes this long is shown with its end.
 const LONG: Duration = Duration::from_millis(20);
 
@@ -32,7 +36,9 @@ pub(crate) fn narrate(timeline: &TimelineState) -> String {
     let mut entries = timeline.entries();
     let routine = routine(&entries);
     entries.retain(|entry| !is_bookkeeping(entry, &routine));
-    let (shown, mut lines, mut omitted) = (choose(&entries, &routine), Vec::new(), 0);
+    let (chosen, mut lines, mut omitted) = (choose(&entries, &routine), Vec::new(), 0);
+    let digest = digest(&entries, &chosen);
+    let shown = digest.as_ref().unwrap_or(&chosen);
     let width =
         entries.iter().map(|entry| timeline.name(entry.actor).chars().count()).max().unwrap_or(0).min(40);
     if let Some((host, how)) = timeline.thread_use {
@@ -43,7 +49,9 @@ pub(crate) fn narrate(timeline: &TimelineState) -> String {
             omitted += 1;
             continue;
         }
-        lines.extend((omitted > 0).then(|| format!("{:>10}  ({omitted} more)", "…")));
+        if omitted > 0 && digest.is_none() {
+            lines.push(format!("{:>10}  ({omitted} more)", "…"));
+        }
         omitted = 0;
         lines.push(format!(
             "{:>10}  {:width$}  {}",
@@ -52,9 +60,21 @@ pub(crate) fn narrate(timeline: &TimelineState) -> String {
             describe(entry)
         ));
     }
+    if digest.is_some() {
+        lines.push(format!(
+            "{:>10}  ({} entries between these are left out)",
+            "…",
+            entries.len() - shown.len()
+        ));
+    }
     // A panic has kept this from being reset.
     lines.extend(timeline.running.map(|process| format!("{} has panicked", timeline.name(process))));
-    lines.extend(awaited(timeline));
+    let mut waits = Vec::from_iter(awaited(timeline));
+    if waits.len() > MAX_WAITS {
+        waits
+            .splice(MAX_WAITS - 1.., [format!("{} more processes are waiting", waits.len() - MAX_WAITS + 1)]);
+    }
+    lines.extend(waits);
     lines.iter().map(|line| without_controls(line) + "\n").collect()
 }
 
@@ -62,7 +82,10 @@ pub(crate) fn narrate(timeline: &TimelineState) -> String {
 fn routine(entries: &[Entry]) -> BTreeSet<u64> {
     let mut by_shape = BTreeMap::<String, Vec<u64>>::new();
     for entry in entries {
-        if matches!(entry.kind, EntryKind::Call | EntryKind::FailedCall | EntryKind::Notice) {
+        if matches!(
+            entry.kind,
+            EntryKind::Call | EntryKind::FailedCall | EntryKind::Notice | EntryKind::Socket | EntryKind::File
+        ) {
             by_shape.entry(shape_of(&entry.text)).or_default().push(entry.number);
         }
     }
@@ -129,13 +152,6 @@ fn nearest<'a>(
         }
     }
     shown
-}
-
-/// Returns whether an entry is a recipe's own call, or is about the node of a lock.
-fn is_of_recipe(entry: &Entry) -> bool {
-    // The user's fenced writes begin with a check of that node.
-    let is_of_lock = entry.text.contains("/_c_") && !entry.text.starts_with("multi [check");
-    entry.is_of_recipe || is_of_lock && entry.kind != EntryKind::Log
 }
 
 fn describe(Entry { kind, began, ended, text, .. }: &Entry) -> String {

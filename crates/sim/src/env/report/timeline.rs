@@ -75,6 +75,13 @@ pub(crate) struct Entry {
     pub(crate) is_of_recipe: bool,
 }
 
+/// Returns whether an entry is a recipe's own call, or is about the node of a lock.
+pub(super) fn is_of_recipe(entry: &Entry) -> bool {
+    // The user's fenced writes begin with a check of that node.
+    let is_of_lock = entry.text.contains("/_c_") && !entry.text.starts_with("multi [check");
+    entry.is_of_recipe || is_of_lock && entry.kind != EntryKind::Log
+}
+
 #[derive(Clone, Copy, PartialEq, Eq, Debug, strum::IntoStaticStr)]
 pub(crate) enum EntryKind {
     Call,

@@ -47,6 +47,14 @@ pub(crate) fn describe_answer(answer: &Answer) -> String {
     }
 }
 
+/// Returns whether a text from [`describe_request`] is that of a call that changes nothing.
+pub(crate) fn is_read(text: &str) -> bool {
+    let verb = text.split(' ').next().unwrap_or_default();
+    ["get", "exists", "children", "read", "entries", "query", "watch", "sync"].contains(&verb)
+        || verb.starts_with("Query(")
+        || verb.starts_with("Watch(")
+}
+
 /// Returns a text without the words that have digits, which change from run to run.
 pub(crate) fn shape_of(text: &str) -> String {
     text.split_inclusive(|it: char| !it.is_alphanumeric())
