@@ -99,6 +99,7 @@ thread_local! {
 /// Makes `platform` that of the servers and clients that start on this thread; `None` stands for the operating system. Returns
 /// the previous value.
 pub fn substitute(platform: Option<Arc<dyn Platform>>) -> Option<Arc<dyn Platform>> {
+    links::crypto::set_simulated(platform.is_some());
     SUBSTITUTE.replace(platform)
 }
 
