@@ -82,8 +82,8 @@ impl Points {
         *point
     }
 
-    pub(super) fn end_wait(&mut self, text: &str, length: Duration) {
-        self.point(Place::Wait, key_of(text)).is_long = length >= LONG_WAIT;
+    pub(super) fn end_wait(&mut self, key: u64, length: Duration) {
+        self.point(Place::Wait, key).is_long = length >= LONG_WAIT;
     }
 
     /// Draws how far the program runs before a fault strikes.

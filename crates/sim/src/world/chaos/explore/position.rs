@@ -25,7 +25,7 @@ const ORDINALS: [&str; 8] = [
 ];
 
 /// How far one task has come.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Position {
     pub(super) kind: TaskKind,
     pub(super) origin: Origin,
@@ -37,7 +37,7 @@ pub(super) struct Position {
 }
 
 /// The event from which waits are counted.
-#[derive(PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum Origin {
     Start,
     /// The task was already running when the exploration began.
@@ -109,6 +109,12 @@ impl Position {
 
     pub(super) fn has_called(&self) -> bool {
         matches!(self.origin, Origin::Call(_))
+    }
+
+    /// Returns whether both have the same [description](Self::describe).
+    pub(super) fn is_same_wait(&self, other: &Self) -> bool {
+        let ordinal = |position: &Self| position.waits.min(ORDINALS.len() - 1);
+        ordinal(self) == ordinal(other) && self.rest == other.rest && self.origin == other.origin
     }
 
     /// Describes the current wait, as the end of a sentence about its process.

@@ -61,6 +61,7 @@ impl Follower {
             position,
             wakes: Arc::default(),
             waker: WatchedWaker::default(),
+            last_wait: None,
         })
     }
 
@@ -117,8 +118,12 @@ impl Follower {
 
     /// Returns whether a fault strikes.
     fn offer_wait(&self, place: Place, text: String) -> bool {
-        self.chaos.lock().visit(self.executor.now(), self.process, place, key_of(&text));
-        self.chaos.offer(self.process, place.moment(), || text)
+        self.offer_point(place, &text, key_of(&text))
+    }
+
+    fn offer_point(&self, place: Place, text: &str, key: u64) -> bool {
+        self.chaos.lock().visit(self.executor.now(), self.process, place, key);
+        self.chaos.offer(self.process, place.moment(), || text.to_owned())
     }
 }
 
@@ -140,6 +145,8 @@ struct Task {
     position: Arc<Mutex<Position>>,
     wakes: Arc<Wakes>,
     waker: WatchedWaker,
+    /// The last wait with its text and key. Most waits of a loop are the same, and naming one is costly.
+    last_wait: Option<(Position, String, u64)>,
 }
 
 impl TaskObserver for Task {
@@ -176,16 +183,28 @@ impl TaskObserver for Task {
 }
 
 impl Task {
-    fn resume(&self) {
-        let position = self.position.lock();
-        if let Some(length) = position.waited(self.follower.executor.now())
-            && let Some(points) = &mut self.follower.chaos.lock().points
-        {
-            points.end_wait(&position.describe(), length);
+    fn resume(&mut self) {
+        let waited = self.position.lock().waited(self.follower.executor.now());
+        let Some(length) = waited else { return };
+        let key = self.name_wait().1;
+        if let Some(points) = &mut self.follower.chaos.lock().points {
+            points.end_wait(key, length);
         }
     }
 
-    fn suspend(&self, inner: Inner) {
+    /// Returns the text and the key of the current wait.
+    fn name_wait(&mut self) -> (&str, u64) {
+        let position = self.position.lock();
+        self.last_wait.take_if(|(last, ..)| !last.is_same_wait(&position));
+        let (_, text, key) = self.last_wait.get_or_insert_with(|| {
+            let text = position.describe();
+            let key = key_of(&text);
+            (position.clone(), text, key)
+        });
+        (text, *key)
+    }
+
+    fn suspend(&mut self, inner: Inner) {
         let mut position = self.position.lock();
         let is_own_wait = match inner {
             _ if position.is_internal() => false,
@@ -200,8 +219,11 @@ impl Task {
         if matches!(position.kind, TaskKind::Job | TaskKind::Shard) {
             self.follower.chaos.lock().last_owner = Some(self.follower.process);
         }
-        if self.follower.offer_wait(Place::Wait, position.describe()) {
-            position.interrupt();
+        drop(position);
+        let follower = self.follower.clone();
+        let (text, key) = self.name_wait();
+        if follower.offer_point(Place::Wait, text, key) {
+            self.position.lock().interrupt();
         }
     }
 }
