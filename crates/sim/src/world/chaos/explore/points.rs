@@ -96,6 +96,7 @@ impl Points {
             }
             Focus::NewPoints => 1.5,
             Focus::Next => 24.0,
+            Focus::Infrequent => 12.0,
             // Most recoveries are short, but the end of a long one must also be reached.
             Focus::RarePoints | Focus::NextOf(_) if rng.chance(1, 5) => 12.0,
             Focus::RarePoints | Focus::NextOf(_) => 4.0,
@@ -138,6 +139,8 @@ pub(super) enum Focus {
     NextOf(Actor),
     /// The next few dozen points of all processes.
     Next,
+    /// The next few points that are visited at most once in a lap, as those of a recovery are.
+    Infrequent,
 }
 
 /// A fault that is looking for its point.
@@ -162,7 +165,8 @@ impl Aim {
             Focus::RarePoints if point.visits <= RARE => 1.0,
             Focus::NextOf(wanted) if wanted == process => 1.0,
             Focus::Next => 1.0,
-            Focus::NewPoints | Focus::RarePoints | Focus::NextOf(_) => 0.0,
+            Focus::Infrequent if point.laps_per_visit() >= 1.0 => 1.0,
+            Focus::NewPoints | Focus::RarePoints | Focus::NextOf(_) | Focus::Infrequent => 0.0,
         };
         let has_seen_lap = point.seen >= *self.began.get_or_insert(point.seen) + LAP;
         if matches!(self.focus, Focus::AllPoints) && has_seen_lap && self.passed > 0.0 {

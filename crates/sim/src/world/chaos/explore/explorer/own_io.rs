@@ -15,7 +15,8 @@ enum IoStep {
     One(Kind),
     /// Aimed faults for some seconds.
     Several(Kind),
-    /// The first fault lets a host fall behind. The second strikes a different one meanwhile, or while the first catches up.
+    /// The first fault lets a host fall behind. The second strikes a different one meanwhile, or while the first catches up. A blackout
+    /// follows.
     Overlap(Kind, Kind),
     /// The second fault strikes again and again in the recovery from the first.
     Cascade(Kind, Kind),
@@ -24,12 +25,12 @@ enum IoStep {
 const STEPS: [IoStep; 10] = [
     IoStep::One(Blackout),
     IoStep::One(Secession),
-    IoStep::One(Desertion),
     IoStep::Several(PowerCut),
     IoStep::Several(LinkCut),
     IoStep::Overlap(LinkCut, LongPowerCut),
     IoStep::Overlap(SlowSync, LongPowerCut),
     IoStep::Cascade(Desertion, Desertion),
+    IoStep::Cascade(Desertion, Blackout),
     IoStep::Cascade(Kill, Blackout),
     IoStep::Cascade(Blackout, PowerCut),
 ];
@@ -74,25 +75,34 @@ impl Explorer<'_> {
                     self.until(end, |chaos| chaos.victims.is_empty()).await;
                 }
                 self.strike_in_recovery(loss).await;
+                self.follow_up(Blackout).await;
             }
             IoStep::Cascade(first, later) => {
                 self.strike_somewhere(first).await;
-                for _ in 0..2 {
-                    // A fault that waits for an expiry spares the others until then.
-                    self.world.await_sessions(|| self.chaos.lock().spared.is_none() || self.is_over()).await;
-                    if self.rng.chance(1, 2) {
-                        self.await_healing().await;
-                    }
-                    self.strike_in_recovery(later).await;
-                }
+                self.follow_up(later).await;
+                self.follow_up(later).await;
             }
         }
         self.await_healing().await;
     }
 
-    /// Strikes at one of the next points, or at any within a second, where the rare ones of a recovery have the most weight.
+    /// Strikes while a different host takes over from the last victim, or when that victim returns.
+    async fn follow_up(&mut self, kind: Kind) {
+        // A fault that waits for an expiry spares the others until then.
+        let expires = self.chaos.lock().spared.is_some();
+        self.world.await_sessions(|| self.chaos.lock().spared.is_none() || self.is_over()).await;
+        if !expires || self.rng.chance(1, 2) {
+            self.await_healing().await;
+        }
+        self.strike_in_recovery(kind).await;
+    }
+
     async fn strike_in_recovery(&mut self, kind: Kind) {
-        let focus = if self.rng.chance(1, 2) { Focus::Next } else { Focus::AllPoints };
+        let focus = match self.rng.below(4) {
+            0 => Focus::Next,
+            1 => Focus::AllPoints,
+            _ => Focus::Infrequent,
+        };
         self.strike_at_point(kind, focus, self.world.now() + 3 * REST).await;
     }
 }
