@@ -38,4 +38,6 @@ mod guide {
     struct MachinePatterns;
     #[doc = include_str!("../docs/guide/by-hand.md")]
     struct ByHand;
+    #[doc = include_str!("../docs/guide/replicated-log.md")]
+    struct ReplicatedLog;
 }
