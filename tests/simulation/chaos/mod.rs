@@ -9,5 +9,6 @@ mod explored_services;
 mod faults;
 mod misuse;
 mod overlaps;
+mod own_io;
 mod reports;
 mod stage;
