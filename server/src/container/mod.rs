@@ -59,7 +59,7 @@ pub(crate) async fn main(options: &ContainerOptions) -> ExitCode {
 async fn serve(options: &ContainerOptions) -> Result<(), RunError> {
     // Process 1 of a container ignores a signal that it does not handle.
     let mut stop = pin!(signals::stop());
-    variables::warn_of_unread();
+    variables::check(&image_file(), !is_written(&image_file())?)?;
     let setup = Setup::load(&prepare()?)?;
     if !options.remove.is_empty() {
         return removal::remove(setup, &options.remove, stop).await;

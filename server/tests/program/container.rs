@@ -62,6 +62,21 @@ fn in_container(dir: &Path, servers: &str, extra: &str, arguments: &[&str]) -> C
 }
 
 #[tokio::test]
+async fn variables_of_a_different_image_for_members_or_protections_are_refused_before_any_write() {
+    let dir = TempDir::new();
+    let home = dir.0.join("1");
+    let mut container = in_container(&home, "", "", &["container"]);
+    container.env("ZOOKEEPER_SERVERS", "zk1:2888:3888").env("ZOO_SERVER_PASSWORDS", "confidential");
+    let output = container.stderr(Stdio::piped()).output().await.unwrap();
+    let text = String::from_utf8(output.stderr).unwrap();
+    assert_eq!(output.status.code(), Some(2), "{text}");
+    for named in ["ZOOKEEPER_SERVERS", "into ZOO_SERVERS", "ZOO_SERVER_PASSWORDS", "login.config"] {
+        assert!(text.contains(named), "{text}");
+    }
+    assert!(!text.contains("confidential") && !home.exists(), "{text}");
+}
+
+#[tokio::test]
 async fn commands_read_the_variables_and_a_paused_container_leaves_the_data_to_them() {
     let (dir, [port, quorum, metrics]) = (TempDir::new(), free_ports());
     let (home, servers) = (dir.0.join("7"), format!("server.7=127.0.0.1:{quorum}:1;127.0.0.1:{port}"));
