@@ -28,14 +28,17 @@ pub struct Entry {
 }
 
 impl Entry {
-    /// Returns whether the file has bytes here that are not text.
+    /// Returns whether the file has bytes here that are not text. A key with NUL or a byte order mark comes from appending text in a
+    /// different encoding, and would be ignored as unknown.
     pub(super) fn is_undecodable(&self) -> bool {
-        [&self.key, &self.value].iter().any(|text| text.contains(char::REPLACEMENT_CHARACTER))
+        self.key.contains([char::REPLACEMENT_CHARACTER, '\0', '\u{feff}'])
+            || self.value.contains(char::REPLACEMENT_CHARACTER)
     }
 
     /// Returns `key=value` for a message: without a secret, and without characters that could control a terminal.
     pub(super) fn shown(&self) -> String {
-        let key = self.key.to_ascii_lowercase();
+        // In UTF-16, a NUL follows each letter.
+        let key = self.key.to_ascii_lowercase().replace('\0', "");
         let is_secret = ["password", "superdigest", "admin.users"].iter().any(|word| key.contains(word))
             && !key.ends_with("path");
         printable(&format!("{}={}", self.key, if is_secret { "…" } else { &self.value }))

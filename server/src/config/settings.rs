@@ -76,7 +76,11 @@ impl Settings {
     /// Refuses an entry whose meaning depends on a guess of the file's encoding.
     pub(super) fn check_encoding(&mut self, entry: &Entry) {
         if entry.is_undecodable() {
-            self.problem(Problem::at(entry, "this line is not valid UTF-8", "save the file as UTF-8"));
+            self.problem(Problem::at(
+                entry,
+                "this line is not valid UTF-8, or has a stray byte order mark",
+                "save the file as UTF-8",
+            ));
         }
     }
 

@@ -58,6 +58,23 @@ async fn bytes_that_are_not_text_are_refused_with_their_line_unless_they_are_in_
 }
 
 #[tokio::test]
+async fn line_that_was_appended_in_a_different_encoding_is_refused_without_its_secret() {
+    let dir = TempDir::new();
+    let server = TestServer::standalone(&dir, "");
+    let valid = fs::read_to_string(&server.file).unwrap();
+    let line = "ssl.keyStore.password=Z\r\n";
+    let utf_16: Vec<_> = line.encode_utf16().flat_map(u16::to_le_bytes).collect();
+    for appended in [utf_16, format!("\u{feff}{line}").into_bytes()] {
+        fs::write(&server.file, [valid.as_bytes(), &appended].concat()).unwrap();
+        let (code, text) = server.command("check").await;
+        let place = format!(":{}: ", valid.lines().count() + 1);
+        let problem =
+            text.lines().find(|line| line.contains(&place) && line.contains("save the file as UTF-8"));
+        assert!(code == Some(2) && problem.is_some_and(|line| line.contains("=…")), "{text}");
+    }
+}
+
+#[tokio::test]
 async fn empty_dynamic_file_does_not_make_a_server_run_alone() {
     let dir = TempDir::new();
     let dynamic = dir.0.join("zoo.cfg.dynamic");
