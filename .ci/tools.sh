@@ -47,9 +47,9 @@ need_debian_program() {
 
 has_python() { command -v python3 >/dev/null && python3 -c 'import ensurepip' 2>/dev/null; }
 
-# Sets `python` to an interpreter that has kazoo, pytest, PyYAML, ruff and mypy.
+# Sets `python` to an interpreter that has kazoo, Playwright, pytest, PyYAML, ruff and mypy.
 need_python() {
     python=$tools/python/bin/python
     "$python" -m pip --version >/dev/null 2>&1 || step python3 -m venv --clear "$tools/python"
-    step "$python" -m pip install --quiet --disable-pip-version-check grpcio==1.86.1 kazoo==2.11.0 mypy==2.5.0 pytest==9.2.0 pyyaml==6.0.3 ruff==0.17.8
+    step "$python" -m pip install --quiet --disable-pip-version-check grpcio==1.86.1 kazoo==2.11.0 mypy==2.5.0 playwright==1.66.1 pytest==9.2.0 pyyaml==6.0.3 ruff==0.17.8
 }

@@ -38,7 +38,7 @@ need_deployments() {
     need_conda_program helm kubernetes-helm 4.2.0
 }
 
-# each alert fires on the metrics of real servers, and none on healthy ones; the dashboard's queries have results; a service's admin page
+# each alert fires on the metrics of real servers, and none on healthy ones; the dashboard's queries have results
 stage_alerts() {
     need_deployments
     need_tool tls_service
@@ -46,7 +46,14 @@ stage_alerts() {
     need_debian_program promtool prometheus
     need_debian_program openssl openssl
     system_tests alerts
+}
+
+# the admin pages of the binary and of a service, in a browser
+stage_admin_page() {
+    need_deployments
+    need_tool work_service
     need_debian_program chromium chromium
+    system_tests admin_page
     system_tests work_page
 }
 

@@ -51,9 +51,9 @@ stage_members() {
     step python3 tests/interop/members.py --program target/debug/quorate
 }
 
-# log-ins of ZooKeeper's Java client, with a real KDC; stores of OpenSSL and keytool; the admin page in a browser
+# log-ins of ZooKeeper's Java client, with a real KDC; stores of OpenSSL and keytool
 stage_security() {
-    has_python || { skip 'log-ins and the admin page (need python3 with pip and venv)'; return; }
+    has_python || { skip 'log-ins (need python3 with pip and venv)'; return; }
     need_programs
     need_python
     need_debian_program openssl openssl
@@ -61,10 +61,7 @@ stage_security() {
     need_debian_program /usr/share/java/zookeeper.jar libzookeeper-java
     need_debian_program krb5kdc krb5-kdc
     need_debian_program kadmin.local krb5-admin-server
-    need_debian_program chromium chromium
     may_skip 'log-ins (need Java, its ZooKeeper client and a KDC)' "$python" tests/interop/security.py target/debug/quorate
-    command -v chromium >/dev/null || { skip 'the admin page (needs Chromium)'; return; }
-    step "$python" tests/interop/admin_page.py
 }
 
 # the program beside ZooKeeper with the same settings; many forms of certificates; a reader that is cut off

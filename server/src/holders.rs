@@ -1,4 +1,4 @@
-//! `quorate lock` and `quorate leader`: show which client holds a lock or leads, and which ones wait.
+//! `quorate lock` and `quorate leader`: show which clients hold a lock or a semaphore, or which one leads, and which ones wait.
 
 use std::collections::BTreeMap;
 use std::error::Error;
@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
-use quorate::recipes::{Contender, Survey, survey};
-use quorate::{SessionId, ZnodePath};
+use quorate::recipes::{Contender, RecipeError, Survey, survey};
+use quorate::{Client, ErrorCode, SessionId, ZnodePath};
 
 use crate::console::{self, errln};
 use crate::dump::AccessOptions;
@@ -21,7 +21,7 @@ pub(crate) const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
 /// The options of `quorate lock` and `quorate leader`.
 #[derive(clap::Args, Clone, Debug)]
 pub struct HoldersOptions {
-    /// The path of the lock or leader election
+    /// The path of the lock, semaphore or leader election
     path: String,
     #[command(flatten)]
     server: AccessOptions,
@@ -57,20 +57,28 @@ pub async fn main(contested: Contested, options: HoldersOptions) -> ExitCode {
     let text = if options.json {
         let limit = if options.wide { Duration::MAX } else { QUICK_LOOKUP };
         let replicas = tokio::time::timeout(limit, options.server.replicas()).await.unwrap_or_default();
-        format!("{}\n", json::contenders_in(&found, &replicas))
+        format!("{}\n", json::contenders(&found, &replicas))
     } else if options.wide && !found.is_empty() {
         let table = text(contested, &options.path, &found, &TimeZone::system());
         widen(&table, &found, &options.server.replicas().await)
     } else {
         text(contested, &options.path, &found, &TimeZone::system())
     };
+    if json::doubtful_lease(found.iter().map(|contender| &contender.path)).is_some() {
+        errln!(
+            "quorate: the servers do not know the number of permits, so the last client with a lease either holds one or is the next to acquire one"
+        );
+    }
     console::result(&text)
 }
 
 async fn read(options: &HoldersOptions) -> Result<Vec<Contender>, Box<dyn Error>> {
-    ZnodePath::parse(&options.path).map_err(|error| format!("{}: {error}", options.path))?;
-    let (client, path) = (options.server.connect().await?.with_timeout(ANSWER_TIMEOUT), &options.path);
-    let found = survey(&client, path).await?;
+    let path = ZnodePath::parse(&options.path).map_err(|error| format!("{}: {error}", options.path))?;
+    let client = options.server.connect().await?.with_timeout(ANSWER_TIMEOUT);
+    let mut found = survey(&client, path.as_str()).await?;
+    if let Some(semaphore) = json::semaphore_around(&path, !found.contenders.is_empty()) {
+        found = survey_semaphore(&client, &semaphore).await?.unwrap_or(found);
+    }
     // Ignore a failure to close: the result is already complete, and the session will expire.
     drop(client.close().await);
     match found {
@@ -88,6 +96,22 @@ async fn read(options: &HoldersOptions) -> Result<Vec<Contender>, Box<dyn Error>
     }
 }
 
+/// Returns the leases of a semaphore, followed by its waiters. Returns `None` if there are no leases that this client may list.
+async fn survey_semaphore(client: &Client, path: &ZnodePath) -> Result<Option<Survey>, Box<dyn Error>> {
+    let [leases, waiters] = json::SEMAPHORE_LISTS.map(|name| path.join(name));
+    let mut found = match survey(client, leases?.as_str()).await {
+        Err(RecipeError::Client(error)) if error.is(ErrorCode::NoAuth) => return Ok(None),
+        found => found?,
+    };
+    if !found.contenders.first().is_some_and(|first| json::is_lease(&first.path)) {
+        return Ok(None);
+    }
+    let waiting = survey(client, waiters?.as_str()).await?;
+    found.contenders.extend(waiting.contenders);
+    found.unreadable += waiting.unreadable;
+    Ok(Some(found))
+}
+
 fn text(contested: Contested, path: &str, found: &[Contender], zone: &TimeZone) -> String {
     let (holds, nobody) = match contested {
         Contested::Lock => ("holds", "no client holds the lock"),
@@ -99,9 +123,14 @@ fn text(contested: Contested, path: &str, found: &[Contender], zone: &TimeZone) 
     let names: Vec<_> = found.iter().map(|contender| printable(&contender.name)).collect();
     let width = names.iter().map(|name| name.chars().count()).max().unwrap_or_default().max("client".len());
     let mut text = format!("       {:<width$}  {:<19}  {:<12}  session\n", "client", "joined", "token");
-    let holders = json::holder_count(found);
+    let holders = json::holder_count(found.iter().map(|contender| &contender.path));
+    let doubtful = json::doubtful_lease(found.iter().map(|contender| &contender.path));
     for (index, (contender, name)) in found.iter().zip(names).enumerate() {
-        let state = if index < holders { holds } else { "waits" };
+        let state = match index {
+            _ if doubtful == Some(index) => "maybe",
+            _ if index < holders => holds,
+            _ => "waits",
+        };
         // Writing to a string does not fail.
         let _ = writeln!(
             text,

@@ -19,7 +19,7 @@
 mod acknowledged;
 mod config;
 mod founding;
-mod health;
+pub(crate) mod health;
 mod io;
 mod loading;
 mod logging;

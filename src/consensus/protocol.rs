@@ -11,7 +11,7 @@ mod advice;
 mod bootstrap;
 mod replication;
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use crate::election::{
     Election, ElectionConfig, ElectionOutput, MissingVoters, Notification, ServerState, Vote,
@@ -24,7 +24,7 @@ use crate::zab::{Conflict, JoinRefusal, StepDownReason, Zab, ZabConfig, ZabMessa
 
 use super::acknowledged::SavedRecord;
 use super::founding::{Founding, FoundingPolicy};
-use super::health::Health;
+use super::health::{Health, Presence};
 use super::persist_queue::PersistQueue;
 use super::view::{Phase, View};
 use super::{EnsembleProblem, Role};
@@ -499,6 +499,10 @@ impl Protocol {
         let mut problems = Vec::from_iter(self.founding.problem(&view, now));
         problems.extend(self.health.problems(&view, now));
         problems
+    }
+
+    pub(crate) fn presence(&self, now: Time) -> BTreeMap<ServerId, Presence> {
+        self.health.presence(&self.view(), now)
     }
 
     fn view(&self) -> View<'_> {

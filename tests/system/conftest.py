@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 from harness import namespaces
+from harness.browser import Tabs, chromium
 from harness.sandbox import ROOT, Sandbox
 
 # `.ci/run` treats this exit code as a skip. For any other caller, it is a failure.
@@ -59,6 +60,13 @@ def sandbox(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, pytestconfig: pytes
     namespaces.renew_network()
     with closing(Sandbox(tmp_path, Path(pytestconfig.option.programs))) as sandbox:
         yield sandbox
+
+
+@pytest.fixture
+def tabs(sandbox: Sandbox) -> Iterator[Tabs]:
+    """Starts a browser in the network of the sandbox."""
+    with chromium() as tabs:
+        yield tabs
 
 
 @pytest.fixture

@@ -40,7 +40,7 @@ const TOOLS: [&str; 22] = [
     "/api/work",
     "/api/tree?path=/queue/entries",
     "/api/largest?path=/queue",
-    "/api/contenders?path=/lock",
+    "/api/tree?path=/lock",
     "/commands/mntr",
     "/commands/dump",
 ];

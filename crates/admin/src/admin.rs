@@ -10,8 +10,8 @@ use quorate::peer::{Detail, Input, Output, Status};
 use quorate::{Now, Time};
 
 use crate::audience::Audience;
-use crate::browser::{BrowseError, Browser};
 use crate::facts::Facts;
+use crate::members::Arrivals;
 use crate::observe::{Counters, History};
 use crate::problems::public_texts;
 use crate::work::replicas::Answers;
@@ -42,7 +42,7 @@ pub(crate) struct Observed {
     counters: Arc<Counters>,
     pub(crate) history: History,
     next_sample: Mutex<Time>,
-    pub(crate) browser: Browser,
+    arrivals: Arrivals,
     pub(crate) answers: Answers,
 }
 
@@ -148,27 +148,25 @@ impl AdminService {
     #[doc(hidden)]
     pub async fn facts(&self, detail: Detail) -> Result<Facts, NodeStopped> {
         let (node, started) = self.server()?;
-        let (status, inspection, problems) =
-            (node.status().await?, node.inspect(detail).await?, node.problems().await?);
-        let (machines, now) = (node.machines().await?, node.clock().now());
+        let status = node.status().await?;
+        let inspection = node.inspect(detail).await?;
+        let problems = node.problems().await?;
+        let machines = node.machines().await?;
+        let presence = quorate::hooks::presence(&node).await?;
+        let now = node.clock().now();
         Ok(Facts {
             now,
             up: now.time.since(started),
-            status,
+            members: self.observed.arrivals.judge(now.time, &status, &presence),
             public_problems: public_texts(&node, &problems, self.audience).await?,
+            status,
             problems,
-            not_serving: quorate::hooks::why_not_serving(&node).await.map(|(label, _)| label),
+            not_serving: quorate::hooks::why_not_serving(&node).await,
             resources: quorate::hooks::resources(&node).await,
             machines,
             inspection,
             totals: self.observed.counters.totals(),
         })
-    }
-
-    /// Waits until the server has applied everything that was acknowledged before this call.
-    #[doc(hidden)]
-    pub async fn sync(&self) -> Result<(), BrowseError> {
-        self.observed.browser.sync(&self.server()?.0).await
     }
 
     pub(crate) async fn health(&self) -> Health {
@@ -224,7 +222,7 @@ impl fmt::Debug for AdminService {
 impl Observed {
     fn sample(&self, now: Now, status: &Status) {
         self.history.record(now, self.counters.totals(), status);
-        self.browser.close_if_idle(now.time);
+        self.arrivals.record(now.time, status);
     }
 }
 
@@ -233,7 +231,7 @@ impl Monitor for Observed {
         let started = node.upgrade().map_or(Time::ZERO, |node| node.clock().now().time);
         *self.server.lock() = Some((node, started));
         *self.next_sample.lock() = started;
-        self.browser.close();
+        self.arrivals.forget();
         self.answers.forget();
     }
 

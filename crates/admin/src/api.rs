@@ -1,13 +1,13 @@
-//! The data for the page.
+//! The status of the server and its ensemble, for the page.
 
 use std::collections::BTreeMap;
 
-use quorate::peer::{Inspection, Role, SessionReport, WatchReport};
-use quorate::{ServerId, ZnodePath};
+use quorate::ServerId;
 use serde_json::{Value, json};
 
 use crate::facts::Facts;
 use crate::json::hex;
+use crate::members::{Condition, Verdict};
 use crate::observe::Sample;
 
 /// What another server has said about itself.
@@ -20,12 +20,10 @@ pub struct OtherServer {
     pub zxid: String,
     /// The number of its clients.
     pub connections: u64,
-    /// The minimum, mean and maximum latency.
-    pub latency: String,
 }
 
-/// The other servers that were asked. `None` stands for one that did not answer.
-type Replies = BTreeMap<ServerId, Option<OtherServer>>;
+/// The other servers that have answered `srvr`.
+type Replies = BTreeMap<ServerId, OtherServer>;
 
 /// Returns the status of the server and its ensemble, and the history.
 #[must_use]
@@ -39,6 +37,7 @@ pub fn overview(facts: &Facts, samples: &[Sample], mode: &str, replies: &Replies
         "server": status.server.number(),
         "mode": mode,
         "serving": status.serving,
+        "why_not_serving": (!status.serving).then(|| why_not_serving(facts)),
         "missing": status.missing.as_ref().map(ToString::to_string),
         "problems": facts.public_problems,
         "leader": status.leader.map(ServerId::number),
@@ -69,28 +68,27 @@ pub fn overview(facts: &Facts, samples: &[Sample], mode: &str, replies: &Replies
     })
 }
 
-/// Returns the known status of each server. The sources are this server's status, its learners if it is the leader, and
-/// the `replies`.
+/// Returns the known status of each server. The `replies` only add to what the members report to each other, because a healthy
+/// server may not answer `srvr`.
 fn ensemble(facts: &Facts, mode: &str, replies: &Replies) -> Vec<Value> {
     let status = &facts.status;
     let members = &status.members;
     let rows = members.members().map(|(id, member)| {
         let address = members.address(id).map(|line| line.quorum.to_string());
         let learner = status.learners.iter().find(|learner| learner.server == id);
-        let result = replies.get(&id);
-        let reply = result.and_then(Option::as_ref);
-        let role = if id == status.server {
-            mode.to_owned()
-        } else if let Some(reply) = reply {
-            reply.mode.clone()
-        } else if matches!(result, Some(None)) && learner.is_none() {
-            "away".to_owned()
-        } else if status.leader == Some(id) {
-            Role::Leading.to_string()
-        } else if learner.is_some() {
-            (if member.voting { Role::Following } else { Role::Observing }).to_string()
-        } else {
-            "unknown".to_owned()
+        let reply = replies.get(&id);
+        let (health, role, reason) = match (facts.members.get(&id), reply) {
+            (None, _) if status.serving => ("healthy", Some(mode.to_owned()), "it is serving"),
+            (None, _) => ("not serving", Some(mode.to_owned()), why_not_serving(facts)),
+            (Some(Verdict { condition: Condition::Unknown, .. }), Some(reply)) if is_member(reply) => {
+                ("healthy", Some(reply.mode.clone()), "it responds at its client port")
+            }
+            (Some(Verdict { condition, reason }), _) => match condition {
+                Condition::Healthy(role) => ("healthy", Some(role.to_string()), reason.as_str()),
+                Condition::NotServing => ("not serving", None, reason.as_str()),
+                Condition::Away => ("away", None, reason.as_str()),
+                Condition::Unknown => ("unknown", None, reason.as_str()),
+            },
         };
         let behind = learner.and_then(|learner| {
             let (acknowledged, logged) = (learner.acknowledged, status.logged);
@@ -103,10 +101,11 @@ fn ensemble(facts: &Facts, mode: &str, replies: &Replies) -> Vec<Value> {
             "voting": member.voting,
             "weight": member.weight,
             "address": address,
+            "health": health,
+            "reason": reason,
             "role": role,
             "zxid": if id == status.server { Some(hex(status.applied.as_u64())) } else { reply.map(|reply| reply.zxid.clone()) },
             "connections": reply.map(|reply| reply.connections).or((id == status.server).then_some(status.clients)),
-            "latency": reply.map(|reply| reply.latency.clone()),
             "synced": learner.map(|learner| learner.synced),
             "behind": behind,
             "silent_ms": learner.map(|learner| learner.silent_for.as_millis() as u64),
@@ -115,44 +114,11 @@ fn ensemble(facts: &Facts, mode: &str, replies: &Replies) -> Vec<Value> {
     rows.collect()
 }
 
-/// The maximum number of rows of each list.
-pub const MAX_ROWS: usize = 200;
-
-/// Returns the lists of sessions and watches.
-#[must_use]
-pub fn lists(inspection: &Inspection) -> Value {
-    let sessions: Vec<_> = inspection.sessions.iter().take(MAX_ROWS).map(session).collect();
-    let by_path = by_path(&inspection.watches);
-    let watches: Vec<_> = by_path
-        .iter()
-        .take(MAX_ROWS)
-        .map(|(path, sessions)| json!({"path": path, "sessions": sessions}))
-        .collect();
-    json!({
-        "sessions_more": inspection.sessions.len() > MAX_ROWS,
-        "watches_more": by_path.len() > MAX_ROWS,
-        "sessions": sessions,
-        "watches": watches,
-    })
+fn why_not_serving(facts: &Facts) -> &str {
+    facts.not_serving.as_ref().map_or("it has no connection to a quorum", |(_, reason)| reason)
 }
 
-/// Returns the sessions that watch each path.
-#[must_use]
-pub fn by_path(watches: &[WatchReport]) -> BTreeMap<&str, Vec<String>> {
-    let mut by_path: BTreeMap<&str, Vec<String>> = BTreeMap::new();
-    for report in watches {
-        for path in &report.paths {
-            by_path.entry(path.as_str()).or_default().push(hex(report.session.as_u64()));
-        }
-    }
-    by_path
-}
-
-fn session(session: &SessionReport) -> Value {
-    json!({
-        "id": hex(session.session.as_u64()),
-        "timeout_ms": session.timeout_millis,
-        "here": session.is_attached,
-        "ephemerals": session.ephemerals.iter().take(MAX_ROWS).map(ZnodePath::as_str).collect::<Vec<_>>(),
-    })
+/// Returns whether a server runs in an ensemble. A listed member may wrongly run alone.
+fn is_member(reply: &OtherServer) -> bool {
+    ["leader", "follower", "observer"].contains(&reply.mode.as_str())
 }

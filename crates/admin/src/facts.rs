@@ -1,10 +1,12 @@
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use quorate::Now;
 use quorate::hooks::Resources;
 use quorate::machine::MachineStatus;
 use quorate::peer::{EnsembleProblem, Inspection, Role, Status};
+use quorate::{Now, ServerId};
 
+use crate::members::Verdict;
 use crate::observe::Totals;
 
 /// The current state of a server.
@@ -21,8 +23,10 @@ pub struct Facts {
     pub problems: Vec<EnsembleProblem>,
     /// Their texts for the page.
     pub(crate) public_problems: Vec<String>,
-    /// The label of the reason why it accepts no clients.
-    pub(crate) not_serving: Option<&'static str>,
+    /// How the other members are doing.
+    pub(crate) members: BTreeMap<ServerId, Verdict>,
+    /// Why it accepts no clients: a label, and a sentence.
+    pub(crate) not_serving: Option<(&'static str, String)>,
     pub(crate) resources: Resources,
     /// The host's own state machines.
     pub machines: Vec<MachineStatus>,

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use quorate::recipes::Contender;
-use quorate::{Acl, SessionId, Stat};
+use quorate::{Acl, SessionId, Stat, ZnodePath};
 use serde_json::{Value, json};
 
 /// Formats a zxid or a session id as a hexadecimal string, because some JSON parsers round 64-bit numbers.
@@ -40,23 +40,48 @@ pub fn acl(acl: &Acl) -> Value {
     entries.collect()
 }
 
-/// Returns how many of the first contenders hold a lock: all readers before the first writer, or else one.
-pub fn holder_count(contenders: &[Contender]) -> usize {
-    // The second marker is kazoo's.
-    let is_reader =
-        |it: &&Contender| ["__READ__", "__rlock__"].iter().any(|marker| it.path.name().contains(marker));
-    contenders.iter().take_while(is_reader).count().max(1)
+/// The children of a semaphore's node: the parent of its holders, and the parent of its waiters.
+pub const SEMAPHORE_LISTS: [&str; 2] = ["leases", "locks"];
+
+/// Returns the node that would be a semaphore's, if `path` is part of one.
+pub fn semaphore_around(path: &ZnodePath, has_contenders: bool) -> Option<ZnodePath> {
+    if SEMAPHORE_LISTS.contains(&path.name()) {
+        path.parent()
+    } else if has_contenders {
+        None
+    } else {
+        Some(path.clone())
+    }
 }
 
-/// Formats the contenders of a lock or leader election in order: the first holder, the readers that share the lock with it, and
-/// the waiting clients.
-pub fn contenders(contenders: &[Contender]) -> Value {
-    contenders_in(contenders, &BTreeMap::new())
+/// Returns whether a contender's node is the lease for a permit of a semaphore.
+pub fn is_lease(node: &ZnodePath) -> bool {
+    has_marker(node, "-lease-")
 }
 
-/// Like [`contenders`], with the addresses of the replicas that have these sessions.
-pub fn contenders_in(contenders: &[Contender], replicas: &BTreeMap<SessionId, String>) -> Value {
-    let one = |contender: &Contender| {
+/// Returns how many of the first contenders are holders: all leases, all readers before the first writer, or else one.
+pub fn holder_count<'a>(nodes: impl Iterator<Item = &'a ZnodePath>) -> usize {
+    // The last marker is kazoo's.
+    let is_shared =
+        |node: &&ZnodePath| is_lease(node) || has_marker(node, "__READ__") || has_marker(node, "__rlock__");
+    nodes.take_while(is_shared).count().max(1)
+}
+
+/// Returns the position of the lease whose client may still be waiting. A semaphore's first waiter has a lease too, and the servers do not
+/// know the number of permits.
+pub fn doubtful_lease<'a>(nodes: impl Iterator<Item = &'a ZnodePath>) -> Option<usize> {
+    nodes.take_while(|node| is_lease(node)).count().checked_sub(1).filter(|last| *last > 0)
+}
+
+fn has_marker(node: &ZnodePath, marker: &str) -> bool {
+    node.name().trim_end_matches(|last: char| last.is_ascii_digit()).ends_with(marker)
+}
+
+/// Formats contenders in order: the first holder, those that share the lock or the semaphore with it, and the waiting clients.
+/// `replicas` has the addresses of the replicas, by their sessions.
+pub fn contenders(contenders: &[Contender], replicas: &BTreeMap<SessionId, String>) -> Value {
+    let doubtful = doubtful_lease(contenders.iter().map(|contender| &contender.path));
+    let one = |(index, contender): (usize, &Contender)| {
         json!({
             "name": contender.name,
             "node": contender.path.as_str(),
@@ -65,10 +90,12 @@ pub fn contenders_in(contenders: &[Contender], replicas: &BTreeMap<SessionId, St
             "token_text": contender.joined.to_string(),
             "replica": replicas.get(&contender.session),
             "joined": contender.joined_millis,
+            "may_wait": doubtful == Some(index),
         })
     };
-    let mut all = contenders.iter().map(one);
+    let mut all = contenders.iter().enumerate().map(one);
     let holder = all.next();
-    let sharing: Vec<_> = all.by_ref().take(holder_count(contenders) - 1).collect();
+    let holders = holder_count(contenders.iter().map(|contender| &contender.path));
+    let sharing: Vec<_> = all.by_ref().take(holders - 1).collect();
     json!({"holder": holder, "sharing": sharing, "waiting": all.collect::<Vec<_>>()})
 }

@@ -8,7 +8,7 @@ use crate::audience::Audience;
 use crate::work::nodes::{self, Access};
 
 /// Returns the texts of the problems, without the paths that `audience` may not see, and without causes, which can quote the
-/// application's data.
+/// application's data. Such a text says where the log has the cause.
 pub(crate) async fn public_texts(
     node: &Node,
     problems: &[EnsembleProblem],
@@ -17,17 +17,25 @@ pub(crate) async fn public_texts(
     use EnsembleProblem::{DeletedConfig, InvalidConfig, MachineNotSaved, VersionFails};
     let mut texts = Vec::new();
     for mut problem in problems.iter().cloned() {
-        if let InvalidConfig { cause, .. } | MachineNotSaved { cause, .. } | VersionFails { cause, .. } =
-            &mut problem
-        {
+        let logged = match &mut problem {
+            InvalidConfig { cause, .. } => Some((cause, "cannot be decoded")),
+            MachineNotSaved { cause, .. } => Some((cause, "cannot be saved")),
+            VersionFails { cause, .. } => Some((cause, "cannot be activated")),
+            _ => None,
+        };
+        let mut pointer = String::new();
+        if let Some((cause, words)) = logged {
             cause.clear();
+            pointer =
+                format!(" (the log of server {} has the cause; search it for `{words}`)", node.server());
         }
         if let InvalidConfig { path, .. } | DeletedConfig { path, .. } = &mut problem
             && (audience == Audience::Anyone || !is_public(node, path).await?)
         {
             "(protected)".clone_into(path);
         }
-        texts.push(problem.to_string().replace(r#": """#, " (the log has the cause)"));
+        let text = problem.to_string();
+        texts.push(if pointer.is_empty() { text } else { text.replace(r#": """#, &pointer) });
     }
     Ok(texts)
 }

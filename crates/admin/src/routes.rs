@@ -14,15 +14,25 @@ use tower_service::Service;
 
 use crate::admin::Health;
 use crate::audience::Audience;
-use crate::browser::BrowseError;
-use crate::{AdminService, api, work};
+use crate::query::Parameters;
+use crate::tree::BrowseError;
+use crate::{AdminService, api, lists, tree, work};
 
 /// The content security policy. It allows the admin page to load only its own three files, and to connect only to this server.
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src 'self' data:; \
                       base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
 
-/// `page.js` comes last, because it starts the page.
-const SCRIPT: &str = concat!(include_str!("page/work.js"), include_str!("page/page.js"));
+/// `start.js` comes last, because it starts the page.
+const SCRIPT: &str = concat!(
+    include_str!("page/text.js"),
+    include_str!("page/feed.js"),
+    include_str!("page/pager.js"),
+    include_str!("page/overview.js"),
+    include_str!("page/work.js"),
+    include_str!("page/tree.js"),
+    include_str!("page/lists.js"),
+    include_str!("page/start.js"),
+);
 
 const TEXT: &str = "text/plain; charset=utf-8";
 
@@ -39,7 +49,7 @@ enum Route {
     Work,
     Tree,
     Largest,
-    Contenders,
+    Value,
 }
 
 const ROUTES: [(&str, Audience, Route); 12] = [
@@ -54,7 +64,7 @@ const ROUTES: [(&str, Audience, Route); 12] = [
     ("/api/work", Audience::Operators, Route::Work),
     ("/api/tree", Audience::Operators, Route::Tree),
     ("/api/largest", Audience::Operators, Route::Largest),
-    ("/api/contenders", Audience::Operators, Route::Contenders),
+    ("/api/value", Audience::Operators, Route::Value),
 ];
 
 /// Returns the path of each route, and who may call it.
@@ -98,9 +108,7 @@ impl AdminService {
                  `AdminService::showing_nodes` behind your authentication, and open the page there",
             );
         }
-        let query = form_urlencoded::parse(uri.query().unwrap_or_default().as_bytes());
-        let path = query.filter(|(name, _)| name == "path").last().map_or("/".into(), |(_, path)| path);
-        let browser = &self.observed.browser;
+        let query = Parameters::of(uri);
         match route {
             Route::Page => file("text/html; charset=utf-8", include_str!("page/page.html")),
             Route::Style => file("text/css; charset=utf-8", include_str!("page/page.css")),
@@ -118,15 +126,18 @@ impl AdminService {
             Route::Overview => json_response(self.facts(Detail::Counts).await.map(|facts| {
                 api::overview(&facts, &self.history().samples(), &facts.mode(false), &BTreeMap::new())
             })),
-            Route::Lists => json_response(
-                self.facts(Detail::PublicLists).await.map(|facts| api::lists(&facts.inspection)),
-            ),
+            Route::Lists => {
+                json_response(self.facts(Detail::PublicLists).await.map(|facts| lists::lists(&facts, query)))
+            }
             Route::Work => {
                 browsed(async { work::page::collect(&self.server()?.0, &self.observed.answers).await }.await)
             }
-            Route::Tree => browsed(async { browser.node(&self.server()?.0, &path).await }.await),
-            Route::Largest => browsed(async { browser.largest(&self.server()?.0, &path).await }.await),
-            Route::Contenders => browsed(async { browser.contenders(&self.server()?.0, &path).await }.await),
+            Route::Tree => browsed(
+                async { tree::node(&self.server()?.0, &query.path(), query.selection("children")).await }
+                    .await,
+            ),
+            Route::Largest => browsed(async { tree::largest(&self.server()?.0, &query.path()).await }.await),
+            Route::Value => browsed(async { tree::value(&self.server()?.0, &query.path()).await }.await),
         }
     }
 }
@@ -153,18 +164,17 @@ fn file(kind: &'static str, text: &'static str) -> Response<String> {
 }
 
 fn browsed(result: Result<Value, BrowseError>) -> Response<String> {
-    match result {
-        Ok(answer) => json_response(Ok(answer)),
-        Err(BrowseError::Refused(code)) => {
-            let status = match code {
-                ErrorCode::NoNode => StatusCode::NOT_FOUND,
-                ErrorCode::NoAuth => StatusCode::FORBIDDEN,
-                _ => StatusCode::BAD_REQUEST,
-            };
-            failure(status, &code.to_string())
-        }
-        Err(BrowseError::Unavailable(error)) => failure(StatusCode::SERVICE_UNAVAILABLE, &error),
-    }
+    let error = match result {
+        Ok(answer) => return json_response(Ok(answer)),
+        Err(error) => error,
+    };
+    let status = match error {
+        BrowseError::Refused(ErrorCode::NoNode) => StatusCode::NOT_FOUND,
+        BrowseError::Refused(ErrorCode::NoAuth) => StatusCode::FORBIDDEN,
+        BrowseError::Refused(_) | BrowseError::Path(_) => StatusCode::BAD_REQUEST,
+        BrowseError::NotServing | BrowseError::Stopped(_) => StatusCode::SERVICE_UNAVAILABLE,
+    };
+    failure(status, &error.to_string())
 }
 
 /// Returns the response for the text of the metrics.

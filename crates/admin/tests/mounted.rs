@@ -1,7 +1,8 @@
 //! The service, mounted in a router of axum.
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+#![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "a test fails by panicking")]
 
 mod backups;
+mod browsing;
 mod work;
 
 use std::sync::Arc;
@@ -97,21 +98,14 @@ async fn page_works_below_a_prefix_and_shows_only_public_nodes() {
 }
 
 #[test]
-fn page_shows_nodes_although_the_runtime_of_an_earlier_request_is_idle() {
-    let runtime = || tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-    let (admin, first, second) = (AdminService::new().showing_nodes(), runtime(), runtime());
-    let _server = first.block_on(builder(&admin, 1).own_thread(true).start()).unwrap();
-    for runtime in [&first, &second] {
-        assert_eq!(runtime.block_on(ask(&admin, "GET", "/api/tree?path=/")).0, 200);
-    }
-}
-
-#[test]
-fn page_names_the_remedy_if_there_is_no_runtime() {
+fn page_shows_nodes_without_a_runtime_and_opens_no_session() {
     let admin = AdminService::new().showing_nodes();
-    let _server = futures::executor::block_on(builder(&admin, 1).start()).unwrap();
-    let (status, body) = futures::executor::block_on(ask(&admin, "GET", "/api/tree?path=/"));
-    assert!(status == 503 && body.contains("with_tokio"), "{status} {body}");
+    futures::executor::block_on(async {
+        let server = start(&admin, 1).await;
+        let before = server.node().until(|status| status.serving).await.unwrap().sessions;
+        assert_eq!(ask(&admin, "GET", "/api/tree?path=/").await.0, 200);
+        assert_eq!(server.node().status().await.unwrap().sessions, before);
+    });
 }
 
 #[derive(Clone, Default, serde::Serialize, serde::Deserialize)]

@@ -4,10 +4,11 @@ use std::sync::Arc;
 
 use axum::Router;
 use axum::extract::State;
+use axum::http::Uri;
 use axum::response::Response;
 use axum::routing::get;
 use quorate::SessionId;
-use quorate_admin::parts::{self, MAX_ROWS, json_response};
+use quorate_admin::parts::{self, Parameters, json_response};
 use quorate_zookeeper::words::ConnectionReport;
 use serde_json::{Value, json};
 
@@ -24,26 +25,34 @@ async fn overview(State(admin): State<Arc<Admin>>) -> Response<String> {
         let facts = Facts::collect(&admin).await?;
         let replies = admin.other_servers.replies(facts.now.time, &facts.status.members).await;
         let overview = parts::overview(&facts, &admin.history().samples(), &facts.mode(), &replies);
-        Ok(with(overview, [("has_commands", json!(true))]))
+        Ok(with(overview, "has_commands", json!(true)))
     };
     json_response(overview.await)
 }
 
-async fn lists(State(admin): State<Arc<Admin>>) -> Response<String> {
+async fn lists(State(admin): State<Arc<Admin>>, uri: Uri) -> Response<String> {
     json_response(Facts::collect_with_lists(&admin).await.map(|facts| {
-        let mut connections: Vec<_> = facts.report.connections.iter().collect();
-        connections.sort_by_key(|connection| std::cmp::Reverse(connection.activity.received));
-        let shown = connections.iter().copied().take(MAX_ROWS).map(connection).collect();
-        with(
-            parts::lists(&facts.inspection),
-            [("connections", shown), ("connections_more", json!(connections.len() > MAX_ROWS))],
-        )
+        let query = Parameters::of(&uri);
+        let mut busiest: Vec<_> = facts.report.connections.iter().collect();
+        busiest.sort_by_key(|connection| std::cmp::Reverse(connection.activity.received));
+        let mut connections = query.selection("connections");
+        for one in busiest {
+            let is_match = connections.matches(&one.address.to_string())
+                || connections.matches(&hex(one.session.as_u64()));
+            connections.offer(one, is_match);
+        }
+        let (rows, position) = connections.page(connection);
+        let mut lists = with(parts::lists(&facts, query), "connections", rows);
+        if let Some(pages) = lists.get_mut("pages") {
+            *pages = with(pages.take(), "connections", position);
+        }
+        lists
     }))
 }
 
-fn with<const N: usize>(mut object: Value, fields: [(&str, Value); N]) -> Value {
+fn with(mut object: Value, name: &str, value: Value) -> Value {
     if let Some(object) = object.as_object_mut() {
-        object.extend(fields.map(|(name, value)| (name.to_owned(), value)));
+        object.insert(name.to_owned(), value);
     }
     object
 }

@@ -1,12 +1,16 @@
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::body::Body;
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse as _, Response};
-use quorate_admin::parts::BrowseError;
+use quorate::client::ClientError;
 
 use super::Admin;
+
+/// How long the server may take to catch up with its leader.
+const SYNC_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Sends a backup that contains everything acknowledged before the request.
 pub(super) async fn send(State(admin): State<Arc<Admin>>, headers: HeaderMap) -> Response {
@@ -15,10 +19,12 @@ pub(super) async fn send(State(admin): State<Arc<Admin>>, headers: HeaderMap) ->
         return (StatusCode::UNAUTHORIZED, text).into_response();
     }
     let unavailable = |reason: String| (StatusCode::SERVICE_UNAVAILABLE, reason).into_response();
-    match admin.common.sync().await {
-        Ok(()) => {}
-        Err(BrowseError::Unavailable(reason)) => return unavailable(reason),
-        Err(refusal) => return unavailable(format!("cannot catch up with the leader: {refusal}")),
+    match async { admin.superuser()?.with_timeout(SYNC_TIMEOUT).sync().await }.await {
+        Ok(_) => {}
+        Err(ClientError::TimedOut) => {
+            return unavailable("the server did not answer in time; does it have a quorum?".to_owned());
+        }
+        Err(error) => return unavailable(format!("cannot catch up with the leader: {error}")),
     }
     match admin.node.backup().await {
         Ok(backup) => {

@@ -27,7 +27,7 @@ pub(super) struct OtherServers {
 #[derive(Debug, Default)]
 struct Cache {
     updated: Option<Time>,
-    replies: BTreeMap<ServerId, Option<OtherServer>>,
+    replies: BTreeMap<ServerId, OtherServer>,
 }
 
 impl OtherServers {
@@ -58,21 +58,19 @@ impl OtherServers {
         addresses.collect()
     }
 
-    /// Returns the reply of each server, or `None` for a server that does not reply, serves no clients, or does not
-    /// allow `srvr`. Servers with an unknown client port are left out.
-    pub(super) async fn replies(
-        &self,
-        now: Time,
-        members: &Ensemble,
-    ) -> BTreeMap<ServerId, Option<OtherServer>> {
+    /// Returns the replies of those servers that serve clients at a known port, and allow `srvr`.
+    pub(super) async fn replies(&self, now: Time, members: &Ensemble) -> BTreeMap<ServerId, OtherServer> {
         let mut cache = self.cache.lock().await;
         if cache.updated.is_none_or(|updated| now.since(updated) > CACHE_DURATION) {
             let requests = self.addresses(members).into_iter().map(|(id, address)| async move {
                 let text =
                     send_four_letter_word(&address.host, address.port, "srvr", REPLY_TIMEOUT).await.ok();
-                (id, text.as_deref().and_then(parse_reply))
+                Some((id, parse_reply(&text?)?))
             });
-            *cache = Cache { updated: Some(now), replies: join_all(requests).await.into_iter().collect() };
+            *cache = Cache {
+                updated: Some(now),
+                replies: join_all(requests).await.into_iter().flatten().collect(),
+            };
         }
         cache.replies.clone()
     }
@@ -84,9 +82,9 @@ fn parse_reply(text: &str) -> Option<OtherServer> {
         line.map(str::trim).map(str::to_owned)
     };
     let mut reply = OtherServer::default();
-    (reply.mode, reply.zxid) = (line("Mode")?, line("Zxid")?);
+    reply.mode = line("Mode")?;
+    reply.zxid = line("Zxid")?;
     reply.connections = line("Connections").and_then(|count| count.parse().ok()).unwrap_or_default();
-    reply.latency = line("Latency min/avg/max").unwrap_or_default();
     Some(reply)
 }
 
@@ -112,7 +110,7 @@ mod tests {
                     Mode: follower\nNode count: 5\n";
         let reply = parse_reply(text).unwrap();
         assert_eq!((reply.mode.as_str(), reply.zxid.as_str()), ("follower", "0x100000003"));
-        assert_eq!((reply.connections, reply.latency.as_str()), (2, "0/0.5/7"));
+        assert_eq!(reply.connections, 2);
         assert_eq!(parse_reply("This ZooKeeper instance is not currently serving requests\n"), None);
     }
 }

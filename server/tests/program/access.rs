@@ -89,7 +89,7 @@ async fn admin_server_shows_no_nodes_to_callers_who_cannot_connect_as_clients() 
             closed.push(route.rsplit('/').next().unwrap());
         }
     }
-    let expected = "facts work tree largest contenders dump watches watches_by_path backup sizes wchc %64ump";
+    let expected = "facts work tree largest value dump watches watches_by_path backup sizes wchc %64ump";
     assert_eq!(closed.join(" "), expected);
     assert!(server.wait_for_command("top").await.contains("/payroll"));
     assert!(server.command("check").await.1.contains("need no log-in, but see no nodes"));

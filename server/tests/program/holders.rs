@@ -56,9 +56,9 @@ async fn holder_and_waiting_clients_are_shown_in_order() {
     let lines: Vec<_> =
         text.lines().map(|line| line.split_whitespace().take(2).collect::<Vec<_>>()).collect();
     assert_eq!(lines, [["client", "joined"], ["leads", "ann"], ["waits", "bob"]]);
-    let (code, page) = server.get("/api/contenders?path=/locks/build").await;
+    let (code, page) = server.get("/api/tree?path=/locks/build").await;
     let page: Value = serde_json::from_str(&page).unwrap();
-    assert_eq!((code, &page["holder"]["name"]), (200, &"ann".into()));
+    assert_eq!((code, &page["contenders"]["rows"][0]["client"]["name"]), (200, &"ann".into()));
 
     guard.release().await.unwrap();
     assert!(waiting.await.is_ok());
@@ -81,10 +81,34 @@ async fn all_readers_before_the_first_writer_are_shown_as_holders() {
     let text = run(&["lock", "/l", "--server", &address]).await;
     let rows: Vec<_> = text.lines().skip(1).map(|line| line[..10].trim_end()).collect();
     assert_eq!(rows, ["holds  ann", "holds  bob", "holds  cy", "waits  di", "waits  ed"]);
-    let page: Value = serde_json::from_str(&server.get("/api/contenders?path=/l").await.1).unwrap();
-    let names = |key: &str| page[key].as_array().unwrap().iter().map(|it| &it["name"]).collect::<Vec<_>>();
-    assert_eq!(page["holder"]["name"], "ann");
+    let page: Value = serde_json::from_str(&server.get("/api/tree?path=/l").await.1).unwrap();
+    let rows = page["contenders"]["rows"].as_array().unwrap();
+    assert_eq!(Vec::from_iter(rows.iter().map(|row| &row["holds"])), [true, true, true, false, false]);
+    let json: Value =
+        serde_json::from_str(&run(&["lock", "/l", "--json", "--server", &address]).await).unwrap();
+    let names = |key: &str| json[key].as_array().unwrap().iter().map(|it| &it["name"]).collect::<Vec<_>>();
+    assert_eq!(json["holder"]["name"], "ann");
     assert_eq!([names("sharing"), names("waiting")], [["bob", "cy"], ["di", "ed"]]);
+}
+
+#[tokio::test]
+async fn each_node_of_a_semaphore_shows_all_its_holders_and_then_its_waiters() {
+    let dir = TempDir::new();
+    let mut server = TestServer::standalone(&dir, "");
+    server.run();
+    server.mode().await;
+    let address = format!("127.0.0.1:{}", server.client);
+    let client = client(&address).await;
+    for (node, name) in
+        [("/s/leases/a-lease-", "ann"), ("/s/leases/b-lease-", "bob"), ("/s/locks/c-lock-", "cy")]
+    {
+        client.create(node, name).sequential().with_parents().await.unwrap();
+    }
+    for path in ["/s", "/s/leases", "/s/locks"] {
+        let text = run(&["lock", path, "--server", &address]).await;
+        let rows: Vec<_> = text.lines().skip(1).map(|line| line[..10].trim_end()).collect();
+        assert_eq!(rows, ["holds  ann", "maybe  bob", "waits  cy"], "{path}");
+    }
 }
 
 #[tokio::test]

@@ -2,6 +2,8 @@
 
     sandbox          processes, ports, mounts and threads; waiting; skips
     namespaces       the isolation of the whole run, and a network with several hosts
+    servers          servers of the binary
+    browser          Chromium
     web              HTTP requests, steady load and HAProxy
     connection_pool  an HTTP client that never retries
     certificates     a CA

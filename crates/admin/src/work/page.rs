@@ -8,11 +8,12 @@ use quorate::hooks::{Failures, JobStatus, QueueStatus, ShardsStatus, TermStatus,
 use quorate::node::{Node, NodeStopped};
 use serde_json::{Value, json};
 
-use super::nodes::{Access, Nodes, excerpt, read};
+use super::nodes::{Access, Nodes, read};
 use super::replicas::{Answers, Replicas};
 use super::waiting::oldest_due;
-use crate::api::MAX_ROWS;
-use crate::browser::BrowseError;
+use crate::query::MAX_ROWS;
+use crate::tree::BrowseError;
+use crate::values::excerpt;
 
 /// How many shards of one path are shown with their owners.
 const MAX_SHARDS: u32 = 1_024;
@@ -25,9 +26,8 @@ type Sessions<'a> = BTreeMap<String, &'a str>;
 
 pub(crate) async fn collect(node: &Node, answers: &Answers) -> Result<Value, BrowseError> {
     let status = node.status().await?;
-    // Its tree may be stale or empty, and then has neither the holders nor the ACLs.
     if !status.serving {
-        return Err(BrowseError::Unavailable("this server is not serving".to_owned()));
+        return Err(BrowseError::NotServing);
     }
     let replicas = answers.collect(node, &status.members).await;
     let mut sessions = Sessions::new();
@@ -170,12 +170,17 @@ async fn queue(
     statuses: &Statuses<'_, QueueStatus>,
     sessions: &Sessions<'_>,
 ) -> Result<Option<Value>, NodeStopped> {
-    let names: BTreeSet<_> = statuses.iter().flat_map(|(_, status)| status.failed.clone()).collect();
+    let mut replicas = BTreeMap::new();
+    for (replica, status) in statuses {
+        replicas.extend(status.failed.iter().map(|name| (name.clone(), (*replica).to_owned())));
+    }
     let oldest = oldest_due(node, path, node.clock().now().wall).await?;
     let read_items = move |nodes: &Nodes<'_>| {
         // Most names are outdated, because their items have succeeded or failed again since.
-        let failed = names.iter().filter_map(|name| Some(json!({"name": name, "data": nodes.item(name)?})));
-        let failed = Value::from_iter(failed.take(MAX_ROWS));
+        let failed = replicas.iter().filter_map(|(name, replica)| {
+            Some(json!({"name": name, "data": nodes.item(name)?, "replica": replica}))
+        });
+        let failed = Value::from_iter(failed);
         let oldest = oldest.map(|item| json!({"name": item.name, "since": item.since}));
         Ok((nodes.queue_depth()?, nodes.claimed_items()?, failed, oldest, nodes.oldest_claim()))
     };

@@ -18,7 +18,7 @@ const DECISIONS: [(&str, Audience); 12] = [
     ("/api/work", Audience::Operators),
     ("/api/tree", Audience::Operators),
     ("/api/largest", Audience::Operators),
-    ("/api/contenders", Audience::Operators),
+    ("/api/value", Audience::Operators),
 ];
 
 #[test]

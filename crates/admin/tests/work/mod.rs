@@ -161,6 +161,7 @@ async fn page_shows_the_work_without_its_error_texts() {
         r#""owner":"here:80","shards":[0,1,2]"#,
         r#""shard":2"#,
         r#""data":"poison""#,
+        r#""replica":"server 1"}]"#,
     ];
     assert!(!until_shown(&admin, "/api/work", &parts).await.contains("confidential"));
 }
@@ -175,7 +176,12 @@ async fn page_shows_problems_without_values_or_protected_paths() {
         client.put(path, r#""confidential""#).await.unwrap();
         configs.push(Config::open_or_initial(&client, path, 0).await.unwrap());
     }
-    let text = until_shown(&admin, "/api/overview", &["decoded (the log", "/limit", "(protected)"]).await;
+    let text = until_shown(
+        &admin,
+        "/api/overview",
+        &["decoded (the log of server 1 has the cause", "/limit", "(protected)"],
+    )
+    .await;
     assert!(!text.contains("confidential") && !text.contains("/private"), "{text}");
 }
 
