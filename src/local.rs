@@ -87,11 +87,14 @@ impl LocalEnsemble {
         let run = move || block_on(receiver.for_each_concurrent(None, |task| task));
         thread::Builder::new().name("quorate-ensemble".into()).spawn(run)?;
 
-        let (hub, clock) = (Hub::new(ClusterId::new(1)), Arc::new(SystemClock::new()?));
+        let hub = Hub::new(ClusterId::new(1));
+        let clock = Arc::new(SystemClock::new()?);
         let ids = (1..=servers).map(|number| ServerId::new(number.into()));
-        let (ensemble, machines) = (Ensemble::majority(ids.clone()), machines.clone());
+        let ensemble = Ensemble::majority(ids.clone());
+        let machines = machines.clone();
         let surroundings = Surroundings { ensemble, machines, hub, clock, tasks };
-        let (mut nodes, mut servers) = (Vec::new(), Vec::new());
+        let mut nodes = Vec::new();
+        let mut servers = Vec::new();
         for id in ids {
             let storage = MemoryStorage::new();
             let node = surroundings.start(id, storage.clone())?;
@@ -153,7 +156,8 @@ impl LocalEnsemble {
     ///
     /// Returns an error if there is no such server.
     pub fn set_isolated(&mut self, index: usize, is_isolated: bool) -> io::Result<()> {
-        let (server, hub) = (self.find(index)?.0.server(), &self.surroundings.hub);
+        let server = self.find(index)?.0.server();
+        let hub = &self.surroundings.hub;
         self.isolated.remove(&server);
         self.isolated.extend(is_isolated.then_some(server));
         for other in self.nodes.iter().map(Node::server) {
@@ -176,7 +180,8 @@ impl LocalEnsemble {
     /// Returns an error if the session has ended before, or is not one of this ensemble.
     pub async fn expire_session(&self, client: &Client) -> Result<(), ClientError> {
         client.connected().await?;
-        let (session, mut states) = (client.session().ok_or(ClientError::Stopped)?, client.states());
+        let session = client.session().ok_or(ClientError::Stopped)?;
+        let mut states = client.states();
         let closer = self.start_client(|driver| driver.resume(session))?;
         closer.connected().await?;
         closer.close().await?;
@@ -224,7 +229,8 @@ impl Surroundings {
     fn start(&self, server: ServerId, storage: MemoryStorage) -> io::Result<Node> {
         let mut config = PeerConfig::new(self.hub.cluster(), server, self.ensemble.clone(), entropy()?);
         config.set_machines(self.machines.clone());
-        let (transport, clock) = (Arc::new(self.hub.join(server)), self.clock.clone());
+        let transport = Arc::new(self.hub.join(server));
+        let clock = self.clock.clone();
         let (node, driver) =
             Node::start(config.into(), transport, Arc::new(storage), clock).map_err(io::Error::other)?;
         let run = driver.map(move |end| {

@@ -94,9 +94,11 @@ fn table(members: &[MemberReport]) -> String {
         let [server, address, role, zone, state] = cells.map(printable);
         format!("{server:>6}  {address:<24}  {role:<8}  {zone:<12}  {state}\n")
     };
-    let (mut text, mut problems) = (row(["server", "address", "role", "zone", "state"]), String::new());
+    let mut text = row(["server", "address", "role", "zone", "state"]);
+    let mut problems = String::new();
     for MemberReport { server, address, votes, state, .. } in members {
-        let (server, own) = (server.number().to_string(), state.as_ref().ok());
+        let server = server.number().to_string();
+        let own = state.as_ref().ok();
         let role = match own {
             Some(own) if own.leads => "leader",
             _ if *votes => "voter",
@@ -140,7 +142,8 @@ pub async fn remove(options: RemoveOptions) -> ExitCode {
 /// Adds a server, and removes another one in the same step.
 pub async fn replace(options: ReplaceOptions) -> ExitCode {
     finish(move || {
-        let (old, new) = (ServerId::new(options.old), parse(&options.new)?);
+        let old = ServerId::new(options.old);
+let new = parse(&options.new)?;
         if new.member(old).is_some() {
             return Err(format!(
                 "the new server has the id {old} too; give it a different id, because the old server {old} may have acknowledged \
@@ -180,7 +183,8 @@ fn check_addresses(
     members: &Ensemble,
 ) -> Result<(), Box<dyn Error>> {
     let Some(peers) = &plan.peers else { return Ok(()) };
-    let (cluster, unused) = (plan.node.peer.cluster, (Ipv4Addr::LOCALHOST, 0).into());
+    let cluster = plan.node.peer.cluster;
+    let unused = (Ipv4Addr::LOCALHOST, 0).into();
     let security = peer_security(peers)?;
     let config = TcpConfig::new(cluster, plan.server(), unused, peers.addresses.clone(), security);
     for (server, _) in members.members() {
@@ -211,7 +215,8 @@ fn change(config: &Path, change: &MemberChange) -> Result<String, Box<dyn Error>
     let text = ask_members(settings)?;
     let (current, next) =
         text.split_once(PENDING).map_or((&*text, None), |(current, next)| (current, Some(next)));
-    let (current, next): (Ensemble, Option<Ensemble>) = (current.parse()?, next.map(str::parse).transpose()?);
+    let current: Ensemble = current.parse()?;
+    let next: Option<Ensemble> = next.map(str::parse).transpose()?;
     change.check_ids(&current, next.as_ref())?;
     check_addresses(&setup, &current, &change.apply(&current)?)?;
     let request = serde_json::to_vec(change)?;

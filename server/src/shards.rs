@@ -44,7 +44,8 @@ async fn read(ShardsOptions { path, server }: &ShardsOptions) -> Result<String, 
             children.map(|(path, it)| (path.name().to_owned(), address(it))).collect(),
         )
     };
-    let (members, owners) = (addresses("members").await?, addresses("owners").await?);
+    let members = addresses("members").await?;
+    let owners = addresses("owners").await?;
     // The result is complete, and the session would expire.
     drop(client.close().await);
     let mut rows: BTreeMap<_, _> = members.values().map(|address| (Some(address), Vec::new())).collect();

@@ -69,7 +69,8 @@ impl CopyWriter {
         let Some(part) = self.skip_written(part) else { return Ok(()) };
         let op = match part {
             StatePart::Snapshot(chunk) => {
-                let (zxid, is_last) = (chunk.zxid, chunk.last);
+                let zxid = chunk.zxid;
+                let is_last = chunk.last;
                 self.history = xxh3_seeded(self.history, &chunk.bytes);
                 storage.save_snapshot(chunk).await?;
                 if !is_last {
@@ -80,7 +81,8 @@ impl CopyWriter {
             }
             StatePart::Entries(entries) => {
                 if let Some(last) = entries.last() {
-                    (self.tip, self.history) = (last.zxid, last.leadership.number());
+                    self.tip = last.zxid;
+                    self.history = last.leadership.number();
                 }
                 LogOp::Append(entries)
             }
@@ -195,7 +197,8 @@ mod tests {
 
     /// Copies this many entries of one leader, and returns the batch that would complete the copy.
     fn copy(storage: &MemoryStorage, leadership: u64, count: u32) -> Result<WriteBatch, BackupError> {
-        let (epoch, leadership) = (Epoch::new(2), LeadershipId::new(leadership));
+        let epoch = Epoch::new(2);
+        let leadership = LeadershipId::new(leadership);
         let entry = |counter| LogEntry { zxid: Zxid::new(epoch, counter), leadership, payload: "x".into() };
         let mut copy = CopyWriter::begin(&block_on(storage.recover())?, true).unwrap();
         block_on(copy.add(storage, StatePart::Entries((1..=count).map(entry).collect())))?;
@@ -204,7 +207,8 @@ mod tests {
 
     #[test]
     fn entries_never_follow_the_snapshot_of_another_backup() {
-        let (storage, zxid) = (MemoryStorage::with_lost_data(), Zxid::new(Epoch::new(1), 9));
+        let storage = MemoryStorage::with_lost_data();
+        let zxid = Zxid::new(Epoch::new(1), 9);
         let mut first = CopyWriter::begin(&block_on(storage.recover()).unwrap(), true).unwrap();
         let chunk = SnapshotChunk { zxid, offset: 0, bytes: "state".into(), last: true };
         block_on(first.add(&storage, StatePart::Snapshot(chunk))).unwrap();

@@ -48,7 +48,8 @@ impl BackupFile {
             )));
         }
         let (dir, name) = disk::split(&path).map_err(&to_error)?;
-        let (dir, name) = (disk::directory(dir).map_err(&to_error)?, name.to_owned());
+        let dir = disk::directory(dir).map_err(&to_error)?;
+        let name = name.to_owned();
         for other in dir.list().map_err(&to_error)?.iter().filter(|other| is_part_of(other, &name)) {
             match dir.remove(other) {
                 Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(to_error(error)),

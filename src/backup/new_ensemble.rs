@@ -112,8 +112,8 @@ fn restore_records(
     options: &FileStorageOptions,
     founding: &FoundingOptions,
 ) -> Result<(), BackupError> {
-    let (mut ensemble, old_leases) =
-        (NewEnsemble::open(into, options, founding.resumes)?, OldLeases::begin(founding)?);
+    let mut ensemble = NewEnsemble::open(into, options, founding.resumes)?;
+    let old_leases = OldLeases::begin(founding)?;
     while let Some(part) = records.next()? {
         ensemble.add(part)?;
     }

@@ -52,7 +52,8 @@ pub struct Rescued {
 /// Returns an error if `dir` has no data or cannot be read, or if the file cannot be written. Returns
 /// [`Removed`](BackupError::Removed) if a running replica replaces its files meanwhile; then call this again.
 pub async fn rescue(dir: impl Into<PathBuf>, file: impl Into<PathBuf>) -> Result<Rescued, BackupError> {
-    let (dir, file) = (dir.into(), file.into());
+    let dir = dir.into();
+    let file = file.into();
     disk::off_the_executor(async move {
         let Survivor { storage, options, found } = open(&dir, &file)?;
         save(&storage, &found, options.cluster, file).await
@@ -102,8 +103,8 @@ async fn save(
     };
     let machines = machines_of(storage, found).await;
     let facts = first(facts(storage, found, cluster).await?, machines);
-    let (mut backup, mut reader) =
-        (add(disk::off_the_executor(begin).await?, facts).await?, reader_of(found));
+    let mut backup = add(disk::off_the_executor(begin).await?, facts).await?;
+    let mut reader = reader_of(found);
     while let Some(part) = reader.next(storage).await.map_err(BackupError::of_reading)? {
         backup = add(backup, Record::Part(part)).await?;
     }
@@ -138,7 +139,8 @@ async fn facts(
     found: &Recovered,
     cluster: ClusterId,
 ) -> Result<BackupFacts, BackupError> {
-    let (mut reader, mut feature_level) = (reader_of(found), 1);
+    let mut reader = reader_of(found);
+    let mut feature_level = 1;
     while let Some(part) = reader.next(storage).await.map_err(BackupError::of_reading)? {
         let level = match part {
             StatePart::Snapshot(chunk) => level_of_snapshot(&chunk),

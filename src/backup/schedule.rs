@@ -94,7 +94,8 @@ impl BackupSchedule {
         if node.why_not_serving().await.ok()?.is_some() {
             return Some(SERVING_CHECK_INTERVAL);
         }
-        let (state, interval) = (Arc::clone(node.host_state()), self.interval);
+        let state = Arc::clone(node.host_state());
+        let interval = self.interval;
         // Even a listing of the directory can hang, and this task shares its thread with the server.
         let attempt = DiskThread::for_clock(&*node.clock()).run(async move {
             let files = ScheduledFiles::new(&self.dir, node.server());

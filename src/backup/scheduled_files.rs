@@ -130,7 +130,8 @@ impl ScheduledFiles {
         let parse = |name: &String| {
             let (server, time) = name.strip_prefix("quorate-")?.split_once(".backup")?.0.split_once('-')?;
             let number = server.parse().ok().filter(|number: &u64| number.to_string() == server)?;
-            let (time, path) = (timestamp::parse_compact(time)?, self.dir.join(name));
+            let time = timestamp::parse_compact(time)?;
+            let path = self.dir.join(name);
             (time <= now && path.extension()? == extension).then(|| ScheduledFile {
                 time,
                 path,

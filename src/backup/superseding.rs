@@ -61,7 +61,9 @@ fn rename_with_time(file: &Path) -> io::Result<PathBuf> {
     let (dir, name) = disk::split(file)?;
     let dir = disk::directory(dir)?;
     let usual = format!("{name}.before-{}", timestamp::compact(disk::clock()?.now().wall));
-    let (taken, mut kept, mut count) = (dir.list()?, usual.clone(), 1);
+    let taken = dir.list()?;
+    let mut kept = usual.clone();
+    let mut count = 1;
     while taken.contains(&kept) {
         count += 1;
         kept = format!("{usual}-{count}");

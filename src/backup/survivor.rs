@@ -106,7 +106,8 @@ impl Survivor {
             return Err(BackupError::OmittedVoters(omitted));
         }
         let mut ensemble = NewEnsemble::begin(into, &self.options)?;
-        let (mut reader, old_leases) = (reader_of(&self.found), OldLeases::begin(founding)?);
+        let mut reader = reader_of(&self.found);
+        let old_leases = OldLeases::begin(founding)?;
         while let Some(part) = complete(reader.next(&self.storage))? {
             ensemble.add(part)?;
         }
@@ -118,7 +119,9 @@ impl Survivor {
 
 impl fmt::Debug for Survivor {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (epoch, last, damage) = (self.epoch(), self.last(), self.damage());
+        let epoch = self.epoch();
+        let last = self.last();
+        let damage = self.damage();
         f.debug_struct("Survivor")
             .field("epoch", &epoch)
             .field("last", &last)

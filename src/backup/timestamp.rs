@@ -20,7 +20,9 @@ pub(super) fn compact(time: WallTime) -> String {
 /// Parses the result of [`compact`].
 #[cfg(feature = "tokio-no-provider")]
 pub(super) fn parse_compact(text: &str) -> Option<WallTime> {
-    let (year, month, day_and_hour) = (text.get(..4)?, text.get(4..6)?, text.get(6..11)?);
+    let year = text.get(..4)?;
+    let month = text.get(4..6)?;
+    let day_and_hour = text.get(6..11)?;
     let long = format!("{year}-{month}-{day_and_hour}:{}:{}", text.get(11..13)?, text.get(13..)?);
     let since_1970 = humantime::parse_rfc3339(&long).ok()?.duration_since(SystemTime::UNIX_EPOCH).ok()?;
     Some(WallTime::from_millis(since_1970.as_millis().try_into().ok()?)).filter(|time| compact(*time) == text)

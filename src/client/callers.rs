@@ -135,7 +135,8 @@ impl PendingRelease {
     /// Returns whether it must follow a call whose number is at least `first`.
     pub(super) fn follows_call_from(&self, first: u64) -> bool {
         let (caller, end) = self.before;
-        let (task, numbers) = (caller.whole_task(), first..end);
+        let task = caller.whole_task();
+        let numbers = first..end;
         let unanswered = self.callers.0.lock();
         let mut own = unanswered.awaited.range((*task.start(), 0)..=(*task.end(), u64::MAX));
         own.any(|((_, number), _)| numbers.contains(number))

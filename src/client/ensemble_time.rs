@@ -28,7 +28,8 @@ impl Sample {
             self.timestamp.as_millis().saturating_add(elapsed)
         };
         // Both terms are rounded down.
-        let (earliest, latest) = (after(self.answered), after(self.sent).saturating_add(2));
+        let earliest = after(self.answered);
+        let latest = after(self.sent).saturating_add(2);
         WallTime::from_millis(now.wall.as_millis().min(latest).max(earliest))
     }
 

@@ -27,7 +27,9 @@ impl Client {
     /// # }
     /// ```
     pub fn entries(&self, path: impl Into<RequestPath>) -> Entries {
-        let (after, limit, level) = (Box::default(), u32::MAX, ReadLevel::default());
+        let after = Box::default();
+        let limit = u32::MAX;
+        let level = ReadLevel::default();
         Entries { client: self.clone(), path: path.into(), after, limit, level }
     }
 

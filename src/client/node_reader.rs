@@ -73,7 +73,8 @@ impl NodeReader {
             Err(error) if error.is(ErrorCode::Unimplemented) => return Ok(Changed::Unsupported),
             Err(error) => return Err(error),
         };
-        let (mut nodes, mut arrived) = (Vec::new(), 0);
+        let mut nodes = Vec::new();
+        let mut arrived = 0;
         for (path, result) in results {
             let node = match result {
                 Ok(ReadResult::Data { data, stat }) => Some(NodeData { data, stat }),

@@ -74,7 +74,8 @@ pub(crate) mod tests {
     /// Parses a request such as `get /a`.
     pub(crate) fn request(text: &str) -> Request {
         let (name, path) = text.split_once(' ').unwrap_or((text, ""));
-        let (path, expected) = (RequestPath::from(path), ExpectedVersion::Any);
+        let path = RequestPath::from(path);
+        let expected = ExpectedVersion::Any;
         let read = |read| Request::Read { read, level: ReadLevel::Session, watch: false };
         let write = |write| Request::Write { write: Write::Multi(vec![write]), number: None };
         match name {

@@ -142,8 +142,8 @@ impl Shared {
         let inner = self.inner.lock();
         let is_first = inner.window.is_empty() && !self.callers.has_releases();
         let is_allowed = (is_first || is_local) && !inner.direct_budget.is_spent();
-        let (access, valid_until) =
-            (inner.direct.as_ref().filter(|_| is_allowed)?.clone(), inner.valid_until?);
+        let access = inner.direct.as_ref().filter(|_| is_allowed)?.clone();
+        let valid_until = inner.valid_until?;
         // The host's code runs during the read, and may use this client.
         drop(inner);
         let now = clock.now().time;
@@ -243,7 +243,8 @@ impl Shared {
         let mut inner = self.inner.lock();
         let before = std::mem::replace(&mut inner.valid_until, valid_until);
         if valid_until < before {
-            let (state, listeners) = (inner.state, inner.listeners.clone());
+            let state = inner.state;
+            let listeners = inner.listeners.clone();
             drop(inner);
             // Wakes the tasks that wait for the end of the session.
             let waiting = listeners.iter().filter(|listener| listener.follows_validity);
@@ -282,7 +283,8 @@ impl Shared {
     pub(super) fn take_work(&self, context: &mut Context<'_>) -> DriverWork {
         let mut inner = self.inner.lock();
         inner.driver = Some(context.waker().clone());
-        (inner.direct_budget, inner.direct_since) = (Budget::new(DIRECT_READ_WORK), None);
+        inner.direct_budget = Budget::new(DIRECT_READ_WORK);
+        inner.direct_since = None;
         DriverWork {
             entered: inner.window.take_entered(),
             abandoned: inner.abandoned && !inner.window.has_waiting(),
@@ -329,7 +331,8 @@ impl Shared {
     ) -> impl Iterator<Item = QueuedCall> + use<> {
         let mut inner = self.inner.lock();
         self.ended.get_or_init(|| error);
-        (inner.valid_until, inner.direct) = (Some(Time::ZERO), None);
+        inner.valid_until = Some(Time::ZERO);
+        inner.direct = None;
         let late = inner.window.take_all();
         // Under the same lock, so that a caller who gets the error also sees the final state.
         Self::change_state(inner, state);

@@ -41,10 +41,8 @@ impl SizeLimits {
                 above("the multi has", reads.len(), "reads", fixed.multi_reads, "split it")
             }
             request => request.as_write().and_then(|write| {
-                let (what, operations) = (
-                    if request.is_command() { "the command has" } else { "the data has" },
-                    write.operations(),
-                );
+                let what = if request.is_command() { "the command has" } else { "the data has" };
+                let operations = write.operations();
                 above("the multi has", operations.len(), "operations", fixed.multi_ops, "split it")
                     .or_else(|| data(what, operations.iter().map(data_len).sum()))
                     .or_else(|| {

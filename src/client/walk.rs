@@ -157,9 +157,11 @@ impl<'a> Walk<'a> {
         {
             *part = Part::Data { len: 0 };
         }
-        let (mut batches, mut total) = (Vec::new(), 0);
+        let mut batches = Vec::new();
+        let mut total = 0;
         while batches.len() < REQUESTS && total < self.pace.window && !self.is_done() {
-            let (mut visits, mut len) = (Vec::new(), 0);
+            let mut visits = Vec::new();
+            let mut len = 0;
             while visits.len() < self.batch
                 && len < self.pace.window / REQUESTS
                 && total + len < self.pace.window

@@ -78,7 +78,8 @@ mod tests {
     use crate::types::{LeadershipId, LogEntry, Zxid};
 
     fn entries(lens: &[usize]) -> Vec<LogEntry> {
-        let (zxid, leadership) = (Zxid::ZERO, LeadershipId::new(1));
+        let zxid = Zxid::ZERO;
+        let leadership = LeadershipId::new(1);
         lens.iter().map(|len| LogEntry { zxid, leadership, payload: vec![*len as u8; *len].into() }).collect()
     }
 

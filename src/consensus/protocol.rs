@@ -220,7 +220,8 @@ impl Protocol {
     /// Returns this server's ensemble and vote for a server that takes no part in its elections, so that it learns that the
     /// ensemble exists. Only an admitted one joins this leader.
     pub(crate) fn answer_for_outsider(&self, is_admitted: bool) -> (Option<EnsembleId>, Notification) {
-        let (state, vote) = (self.election.state(), self.election.vote());
+        let state = self.election.state();
+        let vote = self.election.vote();
         let history =
             if state == ServerState::Looking && vote.is_some() { self.zab.candidate() } else { None };
         let notification = Notification {
@@ -483,7 +484,8 @@ impl Protocol {
         if self.own.is_serving {
             return None;
         }
-        let (mut missing, view) = (self.election.missing_voters()?, self.view());
+        let mut missing = self.election.missing_voters()?;
+        let view = self.view();
         if self.founding.awaits_answers(&view) {
             // The election takes an empty voter that already votes for one with data.
             missing.without_data =

@@ -58,7 +58,8 @@ impl Running {
 
     pub(super) fn handle_input(&mut self, now: Now, input: ConsensusInput, outputs: &mut Outputs) {
         self.now = now;
-        let (protocol, now) = (&mut self.protocol, now.time);
+        let protocol = &mut self.protocol;
+        let now = now.time;
         match input {
             ConsensusInput::Message { from, message } => self.handle_message(from, message.0, outputs),
             ConsensusInput::Stored(StorageDone::Written(id)) => protocol.handle_persisted(now, id),
@@ -92,7 +93,8 @@ impl Running {
     }
 
     fn handle_message(&mut self, from: ServerId, message: Content, outputs: &mut Outputs) {
-        let (protocol, now) = (&mut self.protocol, self.now.time);
+        let protocol = &mut self.protocol;
+        let now = self.now.time;
         match message {
             _ if from == self.server => {}
             Content::Vote { notification, .. } if notification.wants_answer && !protocol.is_member(from) => {
@@ -169,7 +171,8 @@ impl Running {
                 outputs.push_back(ConsensusOutput::Send { to, lane: Lane::Urgent, message });
             }
             Notice::Health { to, message } => {
-                let (lane, message) = (message.lane(), ConsensusMessage(Content::Zab(message)));
+                let lane = message.lane();
+                let message = ConsensusMessage(Content::Zab(message));
                 outputs.push_back(ConsensusOutput::Send { to, lane, message });
             }
             Notice::Elected { .. } => self.snapshots.forget_transfer(),
@@ -274,7 +277,8 @@ impl Running {
 
     /// Adapts the role to a change of the voters. Returns whether this server has handed its leadership over.
     fn follow_voters(&mut self, outputs: &mut Outputs) -> bool {
-        let (protocol, now) = (&mut self.protocol, self.now.time);
+        let protocol = &mut self.protocol;
+        let now = self.now.time;
         protocol.update_role(now, &mut self.notices);
         let is_settled = protocol.zab().membership().previous.is_none() && self.proposed.is_empty();
         let Some(reason) = is_settled.then(|| protocol.hand_over_if_due(now)).flatten() else {

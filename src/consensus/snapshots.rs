@@ -123,7 +123,8 @@ impl Snapshots {
             }
             None if self.transfer.is_none() && (self.needed.is_some() || self.delivered >= self.every) => {
                 let zxid = protocol.zab().delivered();
-                (self.needed, self.delivered) = (None, 0);
+                self.needed = None;
+                self.delivered = 0;
                 self.own = Some(Own::Requested(zxid, protocol.zab().lineage(zxid)));
                 Some(ConsensusOutput::TakeSnapshot { zxid })
             }

@@ -115,7 +115,8 @@ impl Net {
 
     fn propose(&mut self, server: ServerId) -> bool {
         self.proposed += 1;
-        let (number, host) = (self.proposed, self.host(server));
+        let number = self.proposed;
+        let host = self.host(server);
         let accepted =
             host.consensus.as_mut().is_some_and(|own| own.propose(codec::encode(&number).unwrap()).is_ok());
         host.owed.extend(accepted.then_some(number));
@@ -139,7 +140,8 @@ impl Net {
                 self.later(server, Event::Task(task));
             }
             ConsensusOutput::Deliver { payload, .. } => {
-                let (number, host) = (codec::decode(&payload).unwrap(), self.host(server));
+                let number = codec::decode(&payload).unwrap();
+                let host = self.host(server);
                 assert!(!host.state.contains(&number), "seed {seed}: {number} is delivered twice");
                 host.state.push(number);
                 if host.owed.contains(&number) {
@@ -408,7 +410,8 @@ fn voters_stay_members_although_the_host_omits_them() {
 fn leader_that_stops_names_a_successor() {
     let mut net = Net::new(2, 3, 3);
     net.commit(sid(1));
-    let (old, began) = (net.leader().unwrap(), net.now);
+    let old = net.leader().unwrap();
+    let began = net.now;
     net.input(old, ConsensusInput::Stop);
     net.step();
     net.host(old).consensus = None;
@@ -499,7 +502,8 @@ fn lone_server_halts_if_its_log_has_lost_delivered_entries() {
 fn log_gives_the_reasons_for_a_lost_link_and_for_not_serving() {
     let mut net = Net::new(1, 3, 3);
     net.commit(sid(1));
-    let (log, leader) = (CapturedLog::start(), net.leader().unwrap());
+    let log = CapturedLog::start();
+    let leader = net.leader().unwrap();
     for other in (1..=3).map(sid).filter(|other| *other != leader) {
         net.crash(other);
         (0..5_000).for_each(|_| net.step());
@@ -512,7 +516,9 @@ fn log_gives_the_reasons_for_a_lost_link_and_for_not_serving() {
 #[test]
 fn empty_server_bootstraps_only_if_that_is_allowed_and_otherwise_says_why_it_waits() {
     for is_allowed in [false, true] {
-        let (log, storage, mut now) = (CapturedLog::start(), MemoryStorage::with_lost_data(), Now::default());
+        let log = CapturedLog::start();
+        let storage = MemoryStorage::with_lost_data();
+        let mut now = Now::default();
         let mut config = ConsensusConfig::new(sid(1), [sid(1)], [0; 32]);
         assert!(!config.founds_when_all_are_new);
         config.founds_when_all_are_new = is_allowed;

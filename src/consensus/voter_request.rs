@@ -87,7 +87,8 @@ mod tests {
 
     #[test]
     fn request_survives_a_link_reset_during_a_long_snapshot() {
-        let (connected, reset) = ([Synced, Connected, Absent], [Synced, Absent, Absent]);
+        let connected = [Synced, Connected, Absent];
+        let reset = [Synced, Absent, Absent];
         assert_eq!(verdicts([(9_000, connected), (9_499, reset), (9_500, reset)]), [Wait, Wait, Forget]);
     }
 }

@@ -118,7 +118,9 @@ impl Looking {
         self.needed_at = (!may_succeed).then(|| self.needed_at.unwrap_or(now + pause.wait));
         let returns = have_lost_data || self.returns_at().is_some_and(|at| at <= now);
         if returns {
-            (self.pause, self.needed_at, self.since) = (None, None, now);
+            self.pause = None;
+            self.needed_at = None;
+            self.since = now;
             self.candidate = self.history.filter(|_| self.may_lead);
         }
         returns

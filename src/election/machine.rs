@@ -515,7 +515,9 @@ impl Election {
     }
 
     fn notification(&self, to: ServerId, wants_answer: bool) -> Notification {
-        let (state, round, vote) = (self.state, self.round, self.vote);
+        let state = self.state;
+        let round = self.round;
+        let vote = self.vote;
         let Some(looking) = &self.looking else {
             return Notification {
                 state,

@@ -45,8 +45,8 @@ fn find_cause(state: &dyn Instance, call: Call<'_>, at: &Context) -> Result<Opti
     let restored = |copies| {
         (0..copies).map(|_| run(&mut *state.decode(&snapshot)?, call, at)).collect::<Result<Vec<_>, _>>()
     };
-    let (mut clones, mut copies) =
-        (cloned(2)?, restored((DECODED_LEN / snapshot.len().max(1)).clamp(1, MAX_COPIES))?);
+    let mut clones = cloned(2)?;
+    let mut copies = restored((DECODED_LEN / snapshot.len().max(1)).clamp(1, MAX_COPIES))?;
     if clones.iter().chain(&copies).all(|effect| Some(effect) == clones.first()) {
         return Ok(None);
     }
@@ -98,7 +98,8 @@ impl Reordered {
         let mut after = state.copy()?;
         let reply = after.call(call, None, at).ok().and_then(Result::ok).unwrap_or_default();
         let (hashes, bytes) = after.encode()?;
-        let (bytes, tries) = (bytes?, || 0..DIAGNOSTIC_COPIES);
+        let bytes = bytes?;
+        let tries = || 0..DIAGNOSTIC_COPIES;
         let replies = tries().map_while(|_| after.hashes_of_reply(&reply.bytes)?.fingerprint);
         let states = tries().map_while(|_| after.decode(&bytes).and_then(|copy| copy.hashes()).ok());
         Ok(Self {

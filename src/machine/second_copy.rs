@@ -71,13 +71,15 @@ impl Journal {
 
     /// Repeats the calls on the machine's copy, and returns the copy.
     fn repeat(self, copy: Result<State, Failure>) -> Result<State, Failure> {
-        let (mut copy, mut commands) = (copy?, &self.commands[..]);
+        let mut copy = copy?;
+        let mut commands = &self.commands[..];
         for Recorded { at, command, reply } in self.calls {
             let call = command.map_or(Call::SessionEnded, |(len, rules)| {
                 Call::Command(commands.split_off(..len).unwrap_or_default(), rules)
             });
             if !copy.call(call, None, &at).is_ok_and(|outcome| hash_of(&outcome) == reply) {
-                let (input, zxid) = (copy.describe(call, &at), at.zxid);
+                let input = copy.describe(call, &at);
+                let zxid = at.zxid;
                 return Err(format!(
                     "its second copy has another reply to {input} at {zxid}; check `apply` and `Clone`"
                 ));

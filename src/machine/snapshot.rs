@@ -29,7 +29,9 @@ pub(super) struct Header {
 
 impl Header {
     pub(super) fn of(name: &str, slot: &Slot) -> Self {
-        let (version, history, sessions) = (slot.version, slot.history.hash(), slot.sessions.clone());
+        let version = slot.version;
+        let history = slot.history.hash();
+        let sessions = slot.sessions.clone();
         Self { name: name.into(), version, history, sessions, len: 0 }
     }
 }

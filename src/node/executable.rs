@@ -18,7 +18,8 @@ pub(super) fn hash() -> Option<u64> {
 fn read_hash() -> io::Result<u64> {
     // On Linux, this is the running file even if a deployment has replaced it.
     let file = File::open("/proc/self/exe").or_else(|_| File::open(std::env::current_exe()?))?;
-    let (len, mut start) = (file.metadata()?.len(), Vec::new());
+    let len = file.metadata()?.len();
+    let mut start = Vec::new();
     file.take(HASHED_LEN).read_to_end(&mut start)?;
     Ok(xxh3_seeded(len, &start))
 }

@@ -75,7 +75,8 @@ mod tests {
 
     #[test]
     fn followers_share_the_bytes_of_a_proposal_only_if_it_is_the_same() {
-        let (mut encoder, mut last) = (FrameEncoder::default(), Bytes::new());
+        let mut encoder = FrameEncoder::default();
+        let mut last = Bytes::new();
         for (message, is_shared) in [
             (proposal(1, 1..20, 1, 0), false),
             (proposal(70_000, 1..20, 1, 0), true),

@@ -229,7 +229,8 @@ fn until_returns_when_the_status_changes_or_the_server_stops() {
 #[test]
 fn writes_do_not_wake_a_caller_that_waits_for_the_role_or_members() {
     let mut world = World::new(config());
-    let (node, checks) = (world.node.clone(), Arc::new(Mutex::new(0)));
+    let node = world.node.clone();
+    let checks = Arc::new(Mutex::new(0));
     let counted = Arc::clone(&checks);
     let never = move |_: &Status| {
         *counted.lock() += 1;
@@ -401,18 +402,22 @@ fn closed_transport_stops_the_server() {
 fn scn_30_invalid_frames_are_dropped_and_the_server_still_receives_messages() {
     let hub = Hub::new(ClusterId::new(1));
     let [one, two] = [1, 2].map(ServerId::new);
-    let (mut pool, clock) = (LocalPool::new(), ManualClock::default());
+    let mut pool = LocalPool::new();
+    let clock = ManualClock::default();
     let start = |server| {
         let ensemble = Ensemble::majority([one, two]);
         let peer = PeerConfig::new(ClusterId::new(1), server, ensemble, [3; 32]);
-        let (transport, storage) = (Arc::new(hub.join(server)), Arc::new(MemoryStorage::new()));
+        let transport = Arc::new(hub.join(server));
+        let storage = Arc::new(MemoryStorage::new());
         Node::start(NodeConfig::new(peer), transport, storage, Arc::new(clock.clone())).unwrap()
     };
     let (node, driver) = start(one);
     let mut end = pool.spawner().spawn_local_with_handle(driver).unwrap();
 
     let vote = Vote { epoch: Epoch::ZERO, zxid: Zxid::ZERO, sid: two };
-    let (vote, candidate, state) = (Some(vote), Some(vote), ServerState::Looking);
+    let vote = Some(vote);
+    let candidate = vote;
+    let state = ServerState::Looking;
     let notification = Notification {
         state,
         round: 1,
@@ -507,7 +512,8 @@ fn usize_max_means_no_limit() {
 #[test]
 fn resuming_client_does_not_wait_for_the_recovery() {
     let transport = Arc::new(Hub::new(ClusterId::new(1)).join(ServerId::new(1)));
-    let (storage, clock) = (Arc::new(MemoryStorage::default()), Arc::new(ManualClock::default()));
+    let storage = Arc::new(MemoryStorage::default());
+    let clock = Arc::new(ManualClock::default());
     let (node, driver) = Node::start(config(), transport, storage, clock).unwrap();
     let request = SessionRequest {
         resume: Some((SessionId::from_u64(1), Password::new([1; 16]))),

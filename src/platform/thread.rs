@@ -168,7 +168,8 @@ mod tests {
 
     #[test]
     fn thread_runs_blocking_tasks() {
-        let (thread, (done, result)) = (QuorumThread::start().unwrap(), std::sync::mpsc::channel());
+        let thread = QuorumThread::start().unwrap();
+        let (done, result) = std::sync::mpsc::channel();
         thread.handle().spawn_blocking(move || done.send(()));
         result.recv_timeout(Duration::from_secs(60)).unwrap();
     }

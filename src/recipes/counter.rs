@@ -126,12 +126,14 @@ impl Additions {
 
     /// Executes the additions that arrive before the write is sent.
     async fn add_all(self: Arc<Self>) {
-        let (mut taken, mut sums) = (self.take_waiting(), Vec::new());
+        let mut taken = self.take_waiting();
+        let mut sums = Vec::new();
         let add = |data: Option<&[u8]>| {
             taken.extend(self.take_waiting());
             // A call that was dropped by now adds nothing.
             taken.retain(|addition| addition.strong_count() > 0);
-            let (mut number, mut is_changed) = (self.counter.decode(data), false);
+            let mut number = self.counter.decode(data);
+            let mut is_changed = false;
             let overflow = || RecipeError::Overflow(self.counter.0.path.clone());
             sums.clear();
             for amount in

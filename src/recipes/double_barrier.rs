@@ -60,8 +60,8 @@ impl DoubleBarrier {
         let (_, own) = sequence(place.path().name()).ok_or_else(removed)?;
         loop {
             // The barrier's node is read and watched first. If a group enters before the other reads, the watch reports it.
-            let (node, exists) =
-                (client.get(path).watch().into_future(), client.exists(place.path()).into_future());
+            let node = client.get(path).watch().into_future();
+            let exists = client.exists(place.path()).into_future();
             let (node, _, first) = if_exists(try_join3(node, exists, self.first_members()).await)?
                 .filter(|(_, exists, _)| exists.is_some())
                 .ok_or_else(removed)?;
@@ -119,7 +119,8 @@ impl DoubleBarrier {
     }
 
     async fn first_members(&self) -> Result<FirstMembers, ClientError> {
-        let (mut first, mut after) = (FirstMembers::default(), None);
+        let mut first = FirstMembers::default();
+        let mut after = None;
         while let Some(ReadResult::ChildrenPage { names, next, stat }) = if_exists(
             self.client.read(Read::ChildrenPage { path: (&self.path).into(), after, limit: 2 }).await,
         )? {
@@ -184,7 +185,8 @@ impl BarrierMember {
                 .iter()
                 .filter(|(number, _)| barrier_created == created && *number <= last)
                 .map(|(_, path)| path);
-            let (first, second) = (group.next(), group.next());
+            let first = group.next();
+            let second = group.next();
             // The first member stays until the others have left. The others all wait for the first member's node. The
             // first member waits for their nodes, one at a time.
             let stays = first == Some(&own) && second.is_some();

@@ -162,7 +162,8 @@ impl Members {
             None => {
                 self.is_stale = true;
                 let open = || {
-                    let (client, path) = (self.client.clone(), self.path.clone());
+                    let client = self.client.clone();
+                    let path = self.path.clone();
                     async move {
                         Mirror::open(&client, FrozenWarning::new(&client, "Members", &path), path, 1).await
                     }

@@ -113,7 +113,8 @@ impl Tenure {
     pub(crate) fn adopt<F: Future>(&self, task: F) -> impl Future<Output = Option<F::Output>> + use<F> {
         self.lineage().for_each(|state| state.has_had_task.cancel());
         let tokens = Vec::from_iter(self.lineage().map(|state| state.tasks.token()));
-        let (ended, task) = (self.0.ended.clone(), self.enter(task));
+        let ended = self.0.ended.clone();
+        let task = self.enter(task);
         async move {
             let result = tokio::select! {
                 biased;

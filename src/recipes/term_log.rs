@@ -48,10 +48,12 @@ impl<'a> TermLog<'a> {
         previous: Option<SessionId>,
         candidate: Candidate,
     ) -> Self {
-        let (token, session) = (guard.token(), guard.node().stat.ephemeral_owner);
+        let token = guard.token();
+        let session = guard.node().stat.ephemeral_owner;
         let previous_session = previous.map(tracing::field::display);
         tracing::info!(path = path.as_str(), %token, %session, previous_session, "a job's term began");
-        let (status, began) = (client.track(|work| work.jobs.track(path)), client.clock().now().wall);
+        let status = client.track(|work| work.jobs.track(path));
+        let began = client.clock().now().wall;
         status.lock().term = Some(TermStatus { token, began, previous, state: JobState::Running });
         Self { client, path, token, session, candidate, status, end: TermEnd::Dropped }
     }
@@ -86,7 +88,10 @@ impl<'a> TermLog<'a> {
 
 impl Drop for TermLog<'_> {
     fn drop(&mut self) {
-        let (path, token, session, reason) = (self.path, self.token, self.session, self.reason());
+        let path = self.path;
+        let token = self.token;
+        let session = self.session;
+        let reason = self.reason();
         tracing::info!(path = path.as_str(), %token, %session, reason, "a job's term ended");
         let at = self.client.clock().now().wall;
         let mut status = self.status.lock();

@@ -74,7 +74,8 @@ impl SharedValue {
             }
             let written = match &old {
                 Some(NodeData { stat, .. }) if line.has_joined() => {
-                    let (version, data) = (ExpectedVersion::Exactly(stat.version), new.as_ref());
+                    let version = ExpectedVersion::Exactly(stat.version);
+                    let data = new.as_ref();
                     line.leave_with(|| {
                         self.client.multi().set(&self.path, data, version).if_created_at(stat.czxid)
                     })

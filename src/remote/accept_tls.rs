@@ -114,7 +114,8 @@ impl ClientTls {
             let name = suite.suite().as_str().unwrap_or_default().replace("TLS13_", "TLS_");
             is_allowed(if suite.tls13().is_some() { "TLSv1.3" } else { "TLSv1.2" }, &name)
         });
-        let ((server, trust), trusted) = (server_config(config, &suites)?, Arc::<CurrentTrust>::default());
+        let (server, trust) = server_config(config, &suites)?;
+        let trusted = Arc::<CurrentTrust>::default();
         trusted.set(trust);
         let threads = HandshakeThreads::start().map_err(unusable("the handshake threads"))?;
         let current =

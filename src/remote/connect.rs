@@ -164,7 +164,8 @@ impl ClientBuilder {
         let clock = platform::current().clock().map_err(|error| ConnectError::System(error.to_string()))?;
         let runtime = Handle::try_current()
             .map_err(|error| ConnectError::System(format!("{error}; {ON_OTHER_EXECUTORS}")))?;
-        let (network, spawn) = (self.network(), Arc::new(move |task| drop(runtime.spawn(task))));
+        let network = self.network();
+        let spawn = Arc::new(move |task| drop(runtime.spawn(task)));
         Ok(DialSettings { network, protection, options, attempts: Arc::default(), clock, spawn })
     }
 

@@ -131,7 +131,8 @@ impl RemoteClients {
 
     pub(crate) async fn accept_from(self, mut incoming: Incoming) {
         let service = Arc::new(self);
-        let (mut tasks, mut pending) = (JoinSet::new(), VecDeque::new());
+        let mut tasks = JoinSet::new();
+        let mut pending = VecDeque::new();
         loop {
             let accepted = tokio::select! {
                 biased;
@@ -157,7 +158,8 @@ impl RemoteClients {
                 oldest.task.abort();
             }
             let has_session = Arc::new(AtomicBool::new(false));
-            let (service, opened) = (Arc::clone(&service), Arc::clone(&has_session));
+            let service = Arc::clone(&service);
+            let opened = Arc::clone(&has_session);
             let task = tasks.spawn(async move {
                 let opened = |_: &Connected| opened.store(true, Ordering::Relaxed);
                 if let Err(error) = service.serve_accepted(stream, &address, opened).await {
@@ -366,13 +368,16 @@ async fn send(
     opened: impl FnOnce(&Connected),
     mut count: impl FnMut(u64, u64),
 ) -> Result<(), ServeError> {
-    let (mut opened, mut write_timeout) = (Some(opened), HANDSHAKE_TIMEOUT);
+    let mut opened = Some(opened);
+    let mut write_timeout = HANDSHAKE_TIMEOUT;
     let mut batch = BytesMut::new();
     // Once this is set, the replies with other tags are discarded.
     let mut kept_tags: Option<BTreeSet<u64>> = None;
     loop {
         let mut next = deliveries.next().await;
-        let (mut is_closed, mut replies, mut events) = (false, 0, 0);
+        let mut is_closed = false;
+        let mut replies = 0;
+        let mut events = 0;
         let shown_before_batch = shown;
         while let Some(mut delivery) = next {
             if let (Delivery::Reply(reply), Some(kept)) = (&delivery, &kept_tags)
@@ -537,12 +542,14 @@ mod tests {
             end.outbound.deliver(delivery).unwrap();
         }
         end.outbound.close(reason);
-        let (unanswered, mut bytes) = (Unanswered::new(10), Vec::new());
+        let unanswered = Unanswered::new(10);
+        let mut bytes = Vec::new();
         unanswered.heartbeats.lock().push(heartbeat);
         send(&mut bytes, connection.split().1, &unanswered, Zxid::from_u64(5), |_| (), |_, _| ())
             .await
             .unwrap();
-        let (mut frames, mut sent) = (FrameReader::new(&bytes[..], IDLE_TIMEOUT), Vec::new());
+        let mut frames = FrameReader::new(&bytes[..], IDLE_TIMEOUT);
+        let mut sent = Vec::new();
         loop {
             match codec::decode_frame_shared(frames.next().await.unwrap()).unwrap() {
                 Delivery::Closed(_) => return sent,
@@ -566,7 +573,8 @@ mod tests {
         run(async {
             let path = "/a".parse().unwrap();
             let event = WatchEvent { kind: WatchEventKind::Created, path, zxid: Zxid::from_u64(7) };
-            let (first, event) = (reply(1, 6, BATCH_LEN), Delivery::Watch(event));
+            let first = reply(1, 6, BATCH_LEN);
+            let event = Delivery::Watch(event);
             let queued = vec![first.clone(), reply(2, 6, 0), event.clone(), reply(3, 7, 0)];
             assert_eq!(sent(queued, 4, CloseReason::NotServing).await, [first, event]);
         });

@@ -41,7 +41,8 @@ async fn accept(node: &Node) -> (String, JoinHandle<()>) {
 
 async fn start() -> (LocalEnsemble, String, Vec<JoinHandle<()>>) {
     let ensemble = LocalEnsemble::start(3).unwrap();
-    let (mut addresses, mut tasks) = (Vec::new(), Vec::new());
+    let mut addresses = Vec::new();
+    let mut tasks = Vec::new();
     for node in ensemble.nodes() {
         let (address, task) = accept(node).await;
         addresses.push(address);
@@ -99,7 +100,8 @@ fn invalid_change_of_the_members_is_refused_with_the_reason() {
 fn remote_client_reads_writes_and_watches_like_an_embedded_one() {
     run(async {
         let (ensemble, servers, _tasks) = start().await;
-        let (remote, embedded) = (Client::connect(&servers).await.unwrap(), ensemble.client().unwrap());
+        let remote = Client::connect(&servers).await.unwrap();
+        let embedded = ensemble.client().unwrap();
         let mut watch = remote.watch("/a").recursive().await.unwrap();
         let data = vec![7; 900_000];
         embedded.create("/a", &data).await.unwrap();
@@ -175,7 +177,8 @@ fn credentials_are_checked_by_the_server() {
 fn client_and_server_prove_their_identity_with_certificates() {
     run(async {
         let issue = |name: &str| rcgen::generate_simple_self_signed([name.to_owned()]).unwrap();
-        let (server, ann) = (issue("localhost"), issue("ann"));
+        let server = issue("localhost");
+        let ann = issue("ann");
         let tls = ClientTlsConfig {
             chain: server.cert.pem().into(),
             key: server.signing_key.serialize_pem().into(),
@@ -190,7 +193,9 @@ fn client_and_server_prove_their_identity_with_certificates() {
 
         let dir = tempfile::tempdir().unwrap();
         let file = |name: &str| dir.path().join(name);
-        let (authorities, chain, key) = (file("authorities"), file("chain"), file("key"));
+        let authorities = file("authorities");
+        let chain = file("chain");
+        let key = file("key");
         std::fs::write(&chain, ann.cert.pem()).unwrap();
         std::fs::write(&key, ann.signing_key.serialize_pem()).unwrap();
         let identity = Some((chain.clone(), key.clone()));
@@ -228,7 +233,8 @@ async fn client_warns_once_of_an_expired_certificate_and_waits_for_its_renewal()
             require_client_certificate: false,
         }
     };
-    let (log, ensemble) = (CapturedLog::start(), LocalEnsemble::start(1).unwrap());
+    let log = CapturedLog::start();
+    let ensemble = LocalEnsemble::start(1).unwrap();
     let tls = Arc::new(ClientTls::new(&valid_until(2001)).unwrap());
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
@@ -278,7 +284,8 @@ fn multi_creates_ten_thousand_nodes_with_paths_of_eight_elements() {
         let parent = "/level".repeat(7);
         let ancestors = (1..=7).map(|depth| "/level".repeat(depth));
         let paths = ancestors.chain((0..10_000).map(|child| format!("{parent}/{child}")));
-        let (acl, mode) = (Acl::open, CreateMode::PERSISTENT);
+        let acl = Acl::open;
+        let mode = CreateMode::PERSISTENT;
         let creates = paths.map(|path| Write::Create { path: path.into(), data: None, acl: acl(), mode });
         assert_eq!(remote.write(Write::Multi(creates.collect())).await.err(), None);
         assert_eq!(remote.exists(&parent).await.unwrap().unwrap().num_children, 10_000);
@@ -320,7 +327,8 @@ fn client_that_speaks_another_protocol_is_disconnected() {
 
 #[tokio::test]
 async fn worker_with_an_older_protocol_is_refused_and_the_log_says_how_to_upgrade() {
-    let (log, ensemble) = (CapturedLog::start(), LocalEnsemble::start(1).unwrap());
+    let log = CapturedLog::start();
+    let ensemble = LocalEnsemble::start(1).unwrap();
     let service = RemoteClients::new(&ensemble.nodes()[0]);
     for _ in 0..2 {
         let (mut worker, stream) = tokio::io::duplex(64);
@@ -352,7 +360,8 @@ fn client_waits_for_a_server_that_starts_later() {
 
 #[tokio::test]
 async fn full_server_counts_the_clients_that_it_refuses_and_warns_once() {
-    let (log, ensemble) = (CapturedLog::start(), LocalEnsemble::start(1).unwrap());
+    let log = CapturedLog::start();
+    let ensemble = LocalEnsemble::start(1).unwrap();
     let node = &ensemble.nodes()[0];
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();

@@ -54,7 +54,8 @@ impl Visitors {
     pub(super) fn receive(self, port: &Port) -> BoxFuture<'static, ()> {
         let [(worker, workers), (superuser, superusers), (tool, tools)] =
             [(); 3].map(|()| mpsc::channel::<(Box<dyn Stream>, String)>(BACKLOG));
-        let (queues, endpoint) = (Mutex::new((worker, superuser, tool)), Arc::clone(&port.endpoint));
+        let queues = Mutex::new((worker, superuser, tool));
+        let endpoint = Arc::clone(&port.endpoint);
         port.receive_visitors(move |visit, stream, address| {
             let (worker, superuser, tool) = &mut *queues.lock();
             let queue = match visit {
@@ -70,7 +71,8 @@ impl Visitors {
         let superusers = clients().of_superusers().accept_from(superusers.map(Ok).boxed()).boxed();
         let visitors = Arc::new(self);
         let tools = tools.for_each_concurrent(TOOLS, move |(mut stream, address)| {
-            let (visitors, endpoint) = (Arc::clone(&visitors), Arc::clone(&endpoint));
+            let visitors = Arc::clone(&visitors);
+            let endpoint = Arc::clone(&endpoint);
             async move {
                 if let Err(error) = visitors.serve_tool(&mut *stream, &endpoint).await {
                     tracing::debug!(%address, %error, "the connection of a tool ended");
@@ -82,8 +84,10 @@ impl Visitors {
 
     /// Lets the admin page ask the other members for their work. The port must have a secret.
     pub(super) fn enable_questions(&self, port: &Port) {
-        let (own, list) = (self.node.server(), self.list.clone());
-        let (endpoint, runtime) = (Arc::downgrade(&port.endpoint), Handle::current());
+        let own = self.node.server();
+        let list = self.list.clone();
+        let endpoint = Arc::downgrade(&port.endpoint);
+        let runtime = Handle::current();
         let ask_all = move |members: &Ensemble| {
             let ask_one = |(server, _)| {
                 let address = address_of(server, members, list.as_ref());

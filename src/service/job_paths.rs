@@ -53,7 +53,8 @@ mod tests {
     fn path_of_a_nested_job_is_forgotten_once_its_term_and_its_task_have_ended() {
         let ensemble = LocalEnsemble::start(1).unwrap();
         let leadership = Leadership::new(&ensemble.client().unwrap(), "/planner").unwrap();
-        let (paths, path) = (JobPaths::default(), ZnodePath::parse("/batch").unwrap());
+        let paths = JobPaths::default();
+        let path = ZnodePath::parse("/batch").unwrap();
         let first = Mutex::new(block_on(leadership.lead(async |_| paths.take(&path))).unwrap());
         let second = block_on(leadership.lead(async |_| {
             let second = paths.take(&path);

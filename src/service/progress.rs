@@ -25,7 +25,8 @@ pub(super) struct Progress {
 
 impl Progress {
     pub(super) fn new() -> Arc<Self> {
-        let (stage, has_advanced) = (Mutex::new(Stage::SettingUp), Notify::new());
+        let stage = Mutex::new(Stage::SettingUp);
+        let has_advanced = Notify::new();
         Arc::new(Self {
             stage,
             has_advanced,

@@ -197,7 +197,8 @@ mod tests {
         for (id, acknowledged_below, is_kept) in
             [(1, 1, true), (2, 1, true), (3, 1, true), (4, 1, true), (5, 1, false), (6, 2, true)]
         {
-            let (id, acknowledged_below) = (RequestId::new(id), RequestId::new(acknowledged_below));
+            let id = RequestId::new(id);
+            let acknowledged_below = RequestId::new(acknowledged_below);
             answers.record(
                 NumberedRequest { id, acknowledged_below },
                 Zxid::ZERO,

@@ -155,7 +155,8 @@ impl SessionDeadlines {
     /// It is also within the stall guard, so a host that sleeps until then has not stalled.
     #[must_use]
     pub fn next_deadline(&self) -> Option<Time> {
-        let (first, latest) = (self.first_deadline()?, self.latest?);
+        let first = self.first_deadline()?;
+        let latest = self.latest?;
         let halfway = latest + self.stall_guard / 2;
         Some(if first.since(latest) > self.stall_guard && halfway > latest { halfway } else { first })
     }

@@ -24,7 +24,8 @@ fn millis(number: u64) -> Duration {
 
 #[test]
 fn a_timeout_is_negotiated_within_the_bounds() {
-    let (min, max) = (millis(400), millis(60_000));
+    let min = millis(400);
+    let max = millis(60_000);
     assert_eq!(negotiate_timeout(0, min, max), 400);
     assert_eq!(negotiate_timeout(399, min, max), 400);
     assert_eq!(negotiate_timeout(5_000, min, max), 5_000);

@@ -112,7 +112,8 @@ impl RunningSnapshot {
     fn write(&mut self, id: SessionId, session: &Session, out: &mut BytesMut) {
         self.done = Some(id);
         self.computed_digest = self.computed_digest.wrapping_add(session.compute_digest(id));
-        let (timeout_millis, password) = (session.timeout_millis(), session.password());
+        let timeout_millis = session.timeout_millis();
+        let password = session.password();
         put(out, &SessionRecord::Session { id, timeout_millis, password });
         let Some(answers) = session.answers() else { return };
         for (number, recorded) in answers.iter() {

@@ -30,7 +30,8 @@ fn contents(sessions: &Sessions) -> Contents {
 
 fn save(sessions: &mut Sessions, step: usize) -> BytesMut {
     sessions.begin_snapshot();
-    let (mut saved, mut max) = (BytesMut::new(), step);
+    let mut saved = BytesMut::new();
+    let mut max = step;
     while !sessions.write_snapshot(&mut saved, max) {
         max += step;
     }

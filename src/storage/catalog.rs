@@ -126,7 +126,8 @@ impl Catalog {
         };
         Ok(self.edit(|catalog, edits| {
             let stored = StoredSnapshot { key, len: chunk.offset + chunk.bytes.len() as u64 };
-            (catalog.last_key, catalog.unfinished) = (key, (!chunk.last).then_some((chunk.zxid, stored)));
+            catalog.last_key = key;
+            catalog.unfinished = (!chunk.last).then_some((chunk.zxid, stored));
             if chunk.last {
                 catalog.snapshots.insert(chunk.zxid, stored);
                 catalog.outline.add_snapshot(chunk.zxid);
@@ -149,7 +150,8 @@ impl Catalog {
         if !self.outline.contains(after) {
             return Err(StorageError::NotFound(format!("the log after {after}")).into());
         }
-        let (mut entries, mut remaining) = (Vec::new(), limit);
+        let mut entries = Vec::new();
+        let mut remaining = limit;
         for entry in stored {
             let entry = entry?;
             if !entries.is_empty() && entry.payload.len() > remaining {
@@ -193,7 +195,8 @@ impl Catalog {
 
     /// Runs `change`, and then removes what the outline no longer has.
     fn edit(&mut self, change: impl FnOnce(&mut Self, &mut Edits)) -> Edits {
-        let (kept_entries, removed_snapshots) = (Zxid::ZERO..=self.outline.tip(), self.keys().collect());
+        let kept_entries = Zxid::ZERO..=self.outline.tip();
+        let removed_snapshots = self.keys().collect();
         let mut edits = Edits { kept_entries, new_entries: Vec::new(), removed_snapshots, new_chunk: None };
         change(self, &mut edits);
         self.snapshots.retain(|at, _| self.outline.has_snapshot(*at));

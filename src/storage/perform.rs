@@ -22,7 +22,8 @@ pub async fn perform(storage: &dyn Storage, task: StorageTask) -> Result<Storage
             StorageDone::SnapshotRead { learner, chunk }
         }
         StorageTask::SaveSnapshot(chunk) => {
-            let (zxid, offset) = (chunk.zxid, chunk.offset);
+            let zxid = chunk.zxid;
+            let offset = chunk.offset;
             let cause = match storage.save_snapshot(chunk).await {
                 Ok(()) => None,
                 // Only the snapshot is lost. The log is not affected, so the server needs no restart.

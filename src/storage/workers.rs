@@ -67,7 +67,8 @@ impl<T> Iterator for Workers<T> {
 
 impl<T: Send + 'static> Worker<T> {
     fn start() -> io::Result<Self> {
-        let ((jobs, queue), (done, results)) = (mpsc::channel::<Job<T>>(), mpsc::channel());
+        let (jobs, queue) = mpsc::channel::<Job<T>>();
+        let (done, results) = mpsc::channel();
         let run = move || queue.into_iter().all(|job| done.send(catch_unwind(AssertUnwindSafe(job))).is_ok());
         thread::Builder::new().name("quorate-start".to_owned()).spawn(run)?;
         Ok(Self { jobs, results })
@@ -80,7 +81,8 @@ mod tests {
 
     /// Returns whether each of 100 jobs of 1 MiB has run on this thread. Checks their order.
     fn run_locally(uses_threads: bool) -> Vec<bool> {
-        let (mut workers, caller) = (Workers::new(uses_threads), thread::current().id());
+        let mut workers = Workers::new(uses_threads);
+        let caller = thread::current().id();
         let start = |number| workers.push(1 << 20, move || (number, thread::current().id() == caller));
         let mut results: Vec<_> = (0..100).filter_map(start).collect();
         results.extend(workers);

@@ -197,7 +197,8 @@ fn is_fragment(message: &[u8]) -> bool {
 }
 
 fn split(whole: &Bytes, lane: Lane, max_len: usize) -> impl Iterator<Item = Bytes> {
-    let (frame, step) = (FrameId { lane, len: whole.len(), hash: xxh3(whole) }, max_len - OVERHEAD);
+    let frame = FrameId { lane, len: whole.len(), hash: xxh3(whole) };
+    let step = max_len - OVERHEAD;
     whole.chunks(step).enumerate().filter_map(move |(index, piece)| {
         codec::encode_frame(&Fragment {
             mark: MARK,
@@ -223,12 +224,16 @@ mod tests {
 
     #[test]
     fn frame_arrives_exactly_if_each_fragment_arrives_intact_in_any_order() {
-        let (rng, mut incomplete) = (&mut SeededRng::seed_from_u64(1), Incomplete::default());
+        let rng = &mut SeededRng::seed_from_u64(1);
+        let mut incomplete = Incomplete::default();
         for _ in 0..500 {
-            let (frame, mut messages, mut is_complete) = (random_frame(rng), Vec::new(), true);
+            let frame = random_frame(rng);
+            let mut messages = Vec::new();
+            let mut is_complete = true;
             for mut fragment in split(&frame, Lane::Bulk, MIN_LEN).map(Vec::from) {
                 assert!(fragment.len() <= MIN_LEN);
-                let (fate, at) = (rng.below(20), rng.below(fragment.len() as u64) as usize);
+                let fate = rng.below(20);
+                let at = rng.below(fragment.len() as u64) as usize;
                 is_complete &= fate > 1;
                 match fate {
                     0 => continue,
@@ -248,7 +253,8 @@ mod tests {
 
     #[test]
     fn many_frames_of_one_sender_arrive_although_their_fragments_interleave() {
-        let (rng, mut incomplete) = (&mut SeededRng::seed_from_u64(1), Incomplete::default());
+        let rng = &mut SeededRng::seed_from_u64(1);
+        let mut incomplete = Incomplete::default();
         let mut frames: Vec<_> = (0..MAX_KEPT_FRAMES).map(|_| random_frame(rng)).collect();
         let mut messages: Vec<_> =
             frames.iter().flat_map(|frame| split(frame, Lane::Bulk, MIN_LEN)).collect();
@@ -265,7 +271,8 @@ mod tests {
         let [honest, flooder] = [1, 2].map(ServerId::new);
         // The first flood exceeds the number of frames, and the second their length.
         for (count, len) in [(2 * MAX_KEPT_FRAMES, 1), (20, 8 << 20)] {
-            let (rng, mut incomplete) = (&mut SeededRng::seed_from_u64(1), Incomplete::default());
+            let rng = &mut SeededRng::seed_from_u64(1);
+            let mut incomplete = Incomplete::default();
             let frames: Vec<_> = (0..50).map(|_| random_frame(rng)).collect();
             for frame in &frames {
                 for fragment in split(frame, Lane::Bulk, MIN_LEN).skip(1) {

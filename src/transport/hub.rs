@@ -195,7 +195,8 @@ mod tests {
     #[test]
     fn frame_arrives_with_the_id_of_its_sender() {
         let hub = hub();
-        let (one, two) = (hub.join(ONE), hub.join(TWO));
+        let one = hub.join(ONE);
+        let two = hub.join(TWO);
         one.send(TWO, Lane::Bulk, frame(5));
         assert_eq!(block_on(two.recv()), Some((ONE, frame(5))));
         assert_eq!(drain(&one), []);
@@ -204,7 +205,8 @@ mod tests {
     #[test]
     fn frame_wakes_a_waiting_receiver() {
         let hub = hub();
-        let (one, two) = (hub.join(ONE), hub.join(TWO));
+        let one = hub.join(ONE);
+        let two = hub.join(TWO);
         let sender = std::thread::spawn(move || {
             for number in 0..1000 {
                 one.send(TWO, Lane::Bulk, frame(number));
@@ -219,8 +221,10 @@ mod tests {
     #[test]
     fn dropping_recv_loses_no_frame_and_no_wake_up() {
         let hub = hub();
-        let (one, two) = (hub.join(ONE), hub.join(TWO));
-        let (mut impatient, mut patient) = (two.recv(), two.recv());
+        let one = hub.join(ONE);
+        let two = hub.join(TWO);
+        let mut impatient = two.recv();
+        let mut patient = two.recv();
         let woken = Arc::new(Woken::default());
         let waker = std::task::Waker::from(Arc::clone(&woken));
         assert!(
@@ -236,7 +240,8 @@ mod tests {
     #[test]
     fn urgent_frames_are_received_first_and_each_lane_in_order() {
         let hub = hub();
-        let (one, two) = (hub.join(ONE), hub.join(TWO));
+        let one = hub.join(ONE);
+        let two = hub.join(TWO);
         for (lane, number) in [(Lane::Bulk, 1), (Lane::Urgent, 2), (Lane::Bulk, 3), (Lane::Urgent, 4)] {
             one.send(TWO, lane, frame(number));
         }
@@ -247,7 +252,9 @@ mod tests {
     #[test]
     fn flooding_sender_loses_only_its_own_frames() {
         let hub = hub();
-        let (one, two, three) = (hub.join(ONE), hub.join(TWO), hub.join(THREE));
+        let one = hub.join(ONE);
+        let two = hub.join(TWO);
+        let three = hub.join(THREE);
         for number in 0..URGENT.frames + 10 {
             one.send(TWO, Lane::Urgent, frame(number));
         }
@@ -266,7 +273,8 @@ mod tests {
     #[test]
     fn empty_lane_accepts_a_frame_beyond_the_byte_limit() {
         let hub = hub();
-        let (one, two) = (hub.join(ONE), hub.join(TWO));
+        let one = hub.join(ONE);
+        let two = hub.join(TWO);
         let large = Bytes::from(vec![0; BULK.bytes + 1]);
         one.send(TWO, Lane::Bulk, large.clone());
         one.send(TWO, Lane::Bulk, frame(1));
@@ -277,7 +285,9 @@ mod tests {
     #[test]
     fn a_cut_link_loses_frames_in_both_directions_until_it_is_repaired() {
         let hub = hub();
-        let (one, two, three) = (hub.join(ONE), hub.join(TWO), hub.join(THREE));
+        let one = hub.join(ONE);
+        let two = hub.join(TWO);
+        let three = hub.join(THREE);
         one.send(TWO, Lane::Bulk, frame(0));
         hub.disconnect(TWO, ONE);
         one.send(TWO, Lane::Urgent, frame(1));
@@ -294,7 +304,8 @@ mod tests {
     #[test]
     fn a_server_that_joins_again_replaces_its_older_transport() {
         let hub = hub();
-        let (one, older) = (hub.join(ONE), hub.join(TWO));
+        let one = hub.join(ONE);
+        let older = hub.join(TWO);
         one.send(TWO, Lane::Bulk, frame(1));
         let newer = hub.join(TWO);
         assert_eq!(block_on(older.recv()), None);
@@ -318,7 +329,8 @@ mod tests {
     #[test]
     fn frames_to_absent_servers_and_to_oneself_are_dropped() {
         let hub = hub();
-        let (one, two) = (hub.join(ONE), hub.join(TWO));
+        let one = hub.join(ONE);
+        let two = hub.join(TWO);
         drop(two);
         one.send(ONE, Lane::Bulk, frame(1));
         one.send(TWO, Lane::Bulk, frame(2));

@@ -89,7 +89,9 @@ impl Tree {
 
     pub(super) fn replace_data(&mut self, id: NodeId, data: Option<&[u8]>, revision: Revision) {
         let node = self.slab.get(id);
-        let (parent, before, after) = (node.parent, node.data_len(), data.map_or(0, <[u8]>::len));
+        let parent = node.parent;
+        let before = node.data_len();
+        let after = data.map_or(0, <[u8]>::len);
         self.edit(id, digest::node_hash, |node, _| node.set_data(data, revision));
         self.bytes = self.bytes - before as u64 + after as u64;
         let change = Usage::of_node(after).minus(Usage::of_node(before));

@@ -58,7 +58,10 @@ impl Tree {
         limit: usize,
         visited: &mut u64,
     ) -> EntryPage {
-        let (mut page, mut len, mut work, mut last) = (EntryPage::default(), 0, 0, "");
+        let mut page = EntryPage::default();
+        let mut len = 0;
+        let mut work = 0;
+        let mut last = "";
         for id in children {
             if page.entries.len() == limit || len >= Query::PAGE_LEN || work >= PAGE_WORK {
                 page.next = Some(last.into());
@@ -66,7 +69,8 @@ impl Tree {
             }
             let node = self.slab.get(id);
             let acl = self.acls.get(node.acl);
-            (last, work) = (node.name(), work + 2 + permission_cost(acl, &caller.identities));
+            last = node.name();
+            work = work + 2 + permission_cost(acl, &caller.identities);
             if acl.permits(Permissions::READ, &caller.identities) {
                 let (data, stat) = self.shown(node);
                 let data = data.unwrap_or_default();

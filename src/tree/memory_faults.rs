@@ -24,7 +24,8 @@ impl Tree {
         };
         let Some(id) = self.find(path) else { return };
         let node = self.slab.get_mut(id);
-        let (mut data, revision) = (node.data().unwrap_or_default().to_vec(), node.revision());
+        let mut data = node.data().unwrap_or_default().to_vec();
+        let revision = node.revision();
         let Some(byte) = data.first_mut() else { return };
         *byte ^= 1;
         if matches!(fault, MemoryFault::Data(_)) {

@@ -31,12 +31,14 @@ impl NameOrder {
         &mut self,
         missing: impl Iterator<Item = (u64, NodeId, &'a str)>,
     ) -> (usize, bool) {
-        let (mut count, mut len) = (0, 0);
+        let mut count = 0;
+        let mut len = 0;
         for (ordinal, id, name) in missing {
             if count == CHILDREN_PER_READ || len >= NAMES_LEN_PER_READ {
                 return (count, false);
             }
-            (count, len) = (count + 1, len + name.len());
+            count += 1;
+            len += name.len();
             self.children.insert(name.into(), id);
             self.last = Some(ordinal);
         }

@@ -160,9 +160,11 @@ impl Node {
         let is_large = long.is_some() || node.ordinal == u32::MAX || node.name_len == u16::MAX;
         if is_large || new.kind != Kind::Persistent {
             let extra = node.extra_mut();
-            (extra.kind, extra.long_data) = (new.kind, long);
+            extra.kind = new.kind;
+            extra.long_data = long;
             // The cast cannot truncate: each name arrived in one network frame, and a frame's length fits in a `u32`.
-            (extra.ordinal, extra.name_len) = (ordinal, new.name.len() as u32);
+            extra.ordinal = ordinal;
+            extra.name_len = new.name.len() as u32;
         }
         node
     }
@@ -170,7 +172,8 @@ impl Node {
     #[inline]
     pub(super) fn set_data(&mut self, data: Option<&[u8]>, revision: Revision) {
         let (short, long) = short_or_long(data);
-        let (revision, name_len) = (revision.to_bytes(), self.name_len());
+        let revision = revision.to_bytes();
+        let name_len = self.name_len();
         match self.bytes_mut().get_mut(name_len..).and_then(<[u8]>::split_last_chunk_mut) {
             Some((old, old_revision)) if old.len() == short.len() => {
                 old.copy_from_slice(short);
@@ -408,7 +411,8 @@ mod tests {
 
     #[test]
     fn long_names_and_large_ordinals_are_kept() {
-        let (zxid, time) = (Zxid::ZERO, WallTime::default());
+        let zxid = Zxid::ZERO;
+        let time = WallTime::default();
         for name in [1, 0xfffe, 0xffff, 0x1_0000].map(|len| "n".repeat(len)) {
             for ordinal in [2, 0xffff_fffe, 0xffff_ffff, 0x1_0000_0000] {
                 let new = NewNode { name: &name, data: None, kind: Kind::Persistent, zxid, time };

@@ -37,7 +37,9 @@ impl Tree {
                 return Ok(());
             }
         }
-        let (mut parents, mut permitting, mut visits) = (vec![top], None, 0);
+        let mut parents = vec![top];
+        let mut permitting = None;
+        let mut visits = 0;
         while let Some(parent) = parents.pop() {
             for id in children(parent).filter(|id| Some(*id) != own) {
                 let node = self.slab.get(id);

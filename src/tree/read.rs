@@ -187,7 +187,8 @@ impl Tree {
         if !self.has_at_most_ephemerals(session, work_left / SORTED_PATH_VISITS) {
             return Err(ErrorCode::TooExpensive);
         }
-        let (mut paths, mut len) = (Vec::new(), 0);
+        let mut paths = Vec::new();
+        let mut len = 0;
         for id in self.ephemerals.get(&session).into_iter().flatten() {
             let path = self.path_of(*id);
             let work = lookup_visits(path.as_str()) + path.as_str().len() / TEXT_PER_VISIT;
@@ -266,7 +267,8 @@ impl Tree {
             Some(cursor) => Box::new(children.after(cursor.ordinal())),
             None => Box::new(children.iter()),
         };
-        let (mut page, mut len) = (Vec::new(), 0);
+        let mut page = Vec::new();
+        let mut len = 0;
         while page.len() < limit as usize
             && len < MAX_PAGE_LEN
             && let Some((ordinal, id)) = rest.next()

@@ -16,7 +16,8 @@ use super::node::{Kind, NewNode, Node, NodeId, Revision};
 pub(super) fn put_node(out: &mut BytesMut, id: NodeId, node: &Node, acl: Option<&Acl>) {
     let (kind, detail) = node.kind().numbers();
     let revision = node.revision();
-    let (czxid, ctime) = (node.czxid().as_u64(), node.ctime().as_millis());
+    let czxid = node.czxid().as_u64();
+    let ctime = node.ctime().as_millis();
     // Most of these numbers are small, so their varints take one byte each.
     let numbers = [
         u64::from(id.0),
@@ -76,7 +77,8 @@ pub(super) fn read_node(mut record: &[u8]) -> Option<(NodeId, Node, Option<Acl>)
             _ => return None,
         },
     };
-    let (parent, acl) = (NodeId(u32::try_from(parent).ok()?), AclId(u32::try_from(acl).ok()?));
+    let parent = NodeId(u32::try_from(parent).ok()?);
+    let acl = AclId(u32::try_from(acl).ok()?);
     let mut node = Node::new(new, parent, ordinal, acl);
     if (mzxid, mtime, version) != (0, 0, 0) {
         let mzxid = Zxid::from_u64(czxid.wrapping_add(mzxid));
@@ -86,7 +88,8 @@ pub(super) fn read_node(mut record: &[u8]) -> Option<(NodeId, Node, Option<Acl>)
     if (pzxid, created, aversion) != (0, 0, 0) {
         let extra = node.extra_mut();
         extra.pzxid = Zxid::from_u64(czxid.wrapping_add(pzxid));
-        (extra.created, extra.aversion) = (created, aversion as i32);
+        extra.created = created;
+        extra.aversion = aversion as i32;
     }
     let acl = if rest.is_empty() { None } else { Some(codec::decode(rest).ok()?) };
     Some((NodeId(u32::try_from(id).ok()?), node, acl))

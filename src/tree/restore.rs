@@ -100,7 +100,8 @@ impl TreeRestore {
             self.orphans.entry(parent).or_default().push(id);
             return Ok(());
         };
-        let (mut first, mut adopted) = (Some((id, parent)), Vec::new());
+        let mut first = Some((id, parent));
+        let mut adopted = Vec::new();
         while let Some((id, parent)) = first.take().or_else(|| adopted.pop()) {
             if self.attach(id, parent)? {
                 let children = self.orphans.remove(&id.in_snapshot).unwrap_or_default();
@@ -167,7 +168,8 @@ impl TreeRestore {
 
     fn add_child(&mut self, parent: NodeId, id: NodeId) -> Result<(), &'static str> {
         let tree = &mut self.tree;
-        let (above, node) = (tree.slab.get(parent), tree.slab.get(id));
+        let above = tree.slab.get(parent);
+        let node = tree.slab.get(id);
         if above.kind().is_ephemeral() {
             return Err("an ephemeral node has children");
         }
@@ -186,12 +188,14 @@ impl TreeRestore {
         self.names.push(parent, node.name_bytes(), id);
         let key = above.children().map_or_else(|| digest::key(&tree.slab, above), |known| known.parent_key);
         let below_quota = above.below_quota || parent == tree.quota_root;
-        let (ordinal, usage) = (node.ordinal(), node.usage());
+        let ordinal = node.ordinal();
+        let usage = node.usage();
         node.name_bytes().clone_into(&mut self.name);
         tree.slab.get_mut(parent).children_or_new(key).add(ordinal, id, &self.name);
         tree.count_in_parent(id, parent, usage);
         let node = tree.slab.get_mut(id);
-        (node.parent, node.below_quota) = (parent, below_quota);
+        node.parent = parent;
+        node.below_quota = below_quota;
         Ok(())
     }
 }

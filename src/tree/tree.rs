@@ -112,13 +112,16 @@ impl Tree {
         let from = after.map_or(Bound::Unbounded, |after| Bound::Excluded(NodeId(after)));
         let nodes = self.ephemerals.get(&session).into_iter();
         let mut rest = nodes.flat_map(|nodes| nodes.range((from, Bound::Unbounded)));
-        let (mut page, mut len, mut last) = (Vec::new(), 0, after);
+        let mut page = Vec::new();
+        let mut len = 0;
+        let mut last = after;
         while page.len() < limit
             && len < LISTED_LEN
             && let Some(id) = rest.next()
         {
             let path = self.path_of(*id);
-            (len, last) = (len + path.as_str().len(), Some(id.0));
+            len += path.as_str().len();
+            last = Some(id.0);
             page.push(path);
         }
         (page, last.filter(|_| rest.next().is_some()))
@@ -249,7 +252,8 @@ impl Tree {
         aversion: i32,
     ) -> NodeId {
         debug_assert!(ordinal < FIRST_ORDINAL);
-        let (zxid, time) = (Zxid::ZERO, WallTime::default());
+        let zxid = Zxid::ZERO;
+        let time = WallTime::default();
         let new = NewNode { name, data: Some(&[]), kind: Kind::Persistent, zxid, time };
         let mut node = Node::new(new, parent, ordinal, self.acls.acquire(acl));
         node.extra_mut().aversion = aversion;

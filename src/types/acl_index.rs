@@ -61,7 +61,8 @@ struct IndexedNetwork {
 impl AclIndex {
     /// Creates the index of the ACL with these entries.
     pub(super) fn new<'a>(entries: impl Iterator<Item = (&'a Identity, Permissions)>) -> Self {
-        let (mut index, mut networks) = (Self::default(), Vec::new());
+        let mut index = Self::default();
+        let mut networks = Vec::new();
         index.filter_seed = index.hasher.hash_one(0) | 1;
         for (identity, permissions) in entries {
             match &*identity.scheme {
@@ -83,7 +84,8 @@ impl AclIndex {
     }
 
     fn add_exact(&mut self, identity: &Identity, permissions: Permissions) {
-        let (hash, hasher) = (hash(identity), &self.hasher);
+        let hash = hash(identity);
+        let hasher = &self.hasher;
         let (word, bit) = self.filter_position(hash);
         self.filter.get_mut(word).into_iter().for_each(|word| *word |= bit);
         let is_same = |known: &IndexedIdentity| known.hash == hash && known.identity == *identity;

@@ -217,7 +217,8 @@ mod tests {
 
     #[test]
     fn voter_whose_log_or_current_epoch_is_beyond_its_accepted_epoch_may_have_lost_data() {
-        let (earlier, epoch) = (Epoch::new(1), Epoch::new(2));
+        let earlier = Epoch::new(1);
+        let epoch = Epoch::new(2);
         let voters = VoterList::equal([1, 2, 3].map(ServerId::new));
         let entry =
             LogEntry { zxid: Zxid::new(epoch, 1), leadership: LeadershipId::new(1), payload: Bytes::new() };

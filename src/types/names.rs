@@ -78,7 +78,9 @@ pub(crate) fn names_in(mut block: &[u8]) -> impl Iterator<Item = &[u8]> {
 
 impl<T: AsRef<str>> FromIterator<T> for ChildNames {
     fn from_iter<I: IntoIterator<Item = T>>(names: I) -> Self {
-        let (mut blocks, mut block, mut count) = (Vec::new(), Vec::new(), 0);
+        let mut blocks = Vec::new();
+        let mut block = Vec::new();
+        let mut count = 0;
         for name in names {
             put_name(&mut block, name.as_ref().as_bytes());
             count += 1;

@@ -188,7 +188,8 @@ impl Watches {
         if self.size.count == 0 {
             return 0;
         }
-        let (mut readers, mut watchers) = (Readers::default(), 0);
+        let mut readers = Readers::default();
+        let mut watchers = 0;
         for change in changes {
             let mut notify = |recipients: &[ClientId], kind, path: &ZnodePath, acl: &Acl| {
                 watchers += recipients.len();

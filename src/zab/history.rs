@@ -229,8 +229,11 @@ impl History {
         self.withheld = Zxid::ZERO;
         self.durable = self.durable.min(zxid);
         self.committed = zxid;
-        (self.deliverable, self.delivered, self.submitted) = (0, 0, 0);
-        (self.size, self.delivered_size) = (0, 0);
+        self.deliverable = 0;
+        self.delivered = 0;
+        self.submitted = 0;
+        self.size = 0;
+        self.delivered_size = 0;
     }
 
     /// Records that all entries up to `zxid` are durable.
@@ -493,7 +496,8 @@ impl History {
     /// If `ends` is empty, only the epoch of `base` is known. The last zxid is enough to describe a run, because an epoch
     /// has no gaps.
     fn seed_runs(&mut self, mut ends: Vec<Zxid>) {
-        let (start, end) = (self.log_start, self.base);
+        let start = self.log_start;
+        let end = self.base;
         if start >= end {
             return;
         }

@@ -16,7 +16,8 @@ const BUSY_LEN: usize = 512 << 10;
 impl Core {
     /// Returns one tick, or four round trips and two writes if that is longer. Each failure doubles it, up to the init timeout.
     pub(super) fn answer_time(&self) -> Duration {
-        let (Patience { round_trip, failures }, init) = (self.patience, self.timeouts().init);
+        let Patience { round_trip, failures } = self.patience;
+        let init = self.timeouts().init;
         let measured = round_trip.saturating_mul(4).saturating_add(self.write_time() * 2);
         let first = self.config.heartbeat.saturating_mul(2).max(measured);
         failures.map_or(init, |failures| first.saturating_mul(1 << failures.min(16)).min(init))

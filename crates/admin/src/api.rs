@@ -91,7 +91,8 @@ fn ensemble(facts: &Facts, mode: &str, replies: &Replies) -> Vec<Value> {
             },
         };
         let behind = learner.and_then(|learner| {
-            let (acknowledged, logged) = (learner.acknowledged, status.logged);
+            let acknowledged = learner.acknowledged;
+let logged = status.logged;
             (acknowledged.epoch() == logged.epoch())
                 .then(|| logged.counter().saturating_sub(acknowledged.counter()))
         });

@@ -83,8 +83,9 @@ impl<Body> Service<Request<Body>> for AdminService {
     }
 
     fn call(&mut self, request: Request<Body>) -> Self::Future {
-        let (admin, is_read, uri) =
-            (self.clone(), [Method::GET, Method::HEAD].contains(request.method()), request.uri().clone());
+        let admin = self.clone();
+        let is_read = [Method::GET, Method::HEAD].contains(request.method());
+        let uri = request.uri().clone();
         Box::pin(async move {
             let mut response = admin.get(&uri).await;
             if !is_read && response.status() != StatusCode::NOT_FOUND {

@@ -89,7 +89,8 @@ async fn page_works_below_a_prefix_and_shows_only_public_nodes() {
     client.put("/a b", "public").await.unwrap();
     client.add_auth("digest", "owner:password").await.unwrap();
     client.create("/private", "hidden").acl(Acl::creator_only()).await.unwrap();
-    let (page, script) = (ask(&admin, "GET", "/").await.1, ask(&admin, "GET", "/page.js").await.1);
+    let page = ask(&admin, "GET", "/").await.1;
+    let script = ask(&admin, "GET", "/page.js").await.1;
     assert!(page.contains("src=\"page.js\"") && !page.contains("=\"/") && !script.contains("/api/"));
     assert!(ask(&admin, "GET", "/api/tree?path=%2Fa+b").await.1.contains("public"));
     assert_eq!(ask(&admin, "GET", "/api/tree?path=/private").await.0, 403);
@@ -151,7 +152,8 @@ impl Machine for NextIdle {
 
 #[tokio::test]
 async fn each_machine_has_its_version_in_effect_and_that_of_the_build() {
-    let (admin, name) = (AdminService::new(), r#"say "hi""#);
+    let admin = AdminService::new();
+    let name = r#"say "hi""#;
     let server = builder(&admin, 1).machine::<NextIdle>(name).hold_machine(name).start().await.unwrap();
     let versions = async || {
         let metrics = admin.metrics().await.unwrap();

@@ -58,7 +58,8 @@ impl<T: Send + Sync + 'static> GrpcService<T> {
     /// Creates a service that runs `handle`, with that handle's [drain](ServiceHandle::with_drain).
     #[must_use]
     pub fn new(handle: ServiceHandle<T>) -> Self {
-        let (streams, admin) = (Streams::over_http(QUORUM_PATH), AdminService::new());
+        let streams = Streams::over_http(QUORUM_PATH);
+        let admin = AdminService::new();
         Self { handle, streams, admin, draining: CancellationToken::new() }
     }
 
@@ -101,7 +102,8 @@ impl<T: Send + Sync + 'static> GrpcService<T> {
         &self,
         messages: impl Stream<Item = tonic::Result<M>> + Send + 'static,
     ) -> tonic::Result<BoxStream<'static, tonic::Result<M>>> {
-        let (client, draining) = (self.handle.client().map_err(unavailable)?, self.draining.clone());
+        let client = self.handle.client().map_err(unavailable)?;
+        let draining = self.draining.clone();
         let end = async move { draining.run_until_cancelled(client.session_lost()).await }.boxed();
         let messages = messages.boxed().take_until(end);
         let forward = stream::try_unfold(messages, async |mut messages| match messages.next().await {

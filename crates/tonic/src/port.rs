@@ -38,7 +38,8 @@ impl<T: Send + Sync + 'static> GrpcService<T> {
         routes: Router,
         stopped: CancellationToken,
     ) {
-        let (mut http, connections) = (Builder::new(TokioExecutor::new()), TaskTracker::new());
+        let mut http = Builder::new(TokioExecutor::new());
+        let connections = TaskTracker::new();
         http.http1().timer(TokioTimer::new());
         let mut only_http1 = http1::Builder::new();
         only_http1.timer(TokioTimer::new());
@@ -50,7 +51,8 @@ impl<T: Send + Sync + 'static> GrpcService<T> {
                 drop(tcp.set_nodelay(true));
             }
             let service = TowerToHyperService::new(Extension(stream.connect_info()).layer(routes.clone()));
-            let (stream, move_is_due) = (TokioIo::new(stream), self.clone().until_client_should_move());
+            let stream = TokioIo::new(stream);
+            let move_is_due = self.clone().until_client_should_move();
             if self.current().is_ok() {
                 let connection = http.serve_connection_with_upgrades(stream, service).into_owned();
                 connections.spawn(serve_until(connection, move_is_due, |it| it.graceful_shutdown()));

@@ -60,7 +60,9 @@ fn with(mut object: Value, name: &str, value: Value) -> Value {
 fn connection(connection: &ConnectionReport) -> Value {
     let latency = &connection.activity.latency;
     let session = Some(connection.session).filter(|session| *session != SessionId::NONE);
-    let (min, mean, max) = (latency.min.as_millis(), latency.average_millis(), latency.max.as_millis());
+    let min = latency.min.as_millis();
+    let mean = latency.average_millis();
+    let max = latency.max.as_millis();
     json!({
         "address": format!("{}{}", connection.address, if connection.is_secure { " (TLS)" } else { "" }),
         "session": session.map(|session| hex(session.as_u64())),

@@ -25,7 +25,8 @@ pub(super) async fn check(
     request: Request,
     next: Next,
 ) -> Response {
-    let (settings, login) = (&admin.settings.admin, &admin.settings.login);
+    let settings = &admin.settings.admin;
+    let login = &admin.settings.login;
     if admin.has_valid_key(request.headers()) {
         return next.run(request).await;
     }

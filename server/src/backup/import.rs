@@ -127,7 +127,8 @@ pub(crate) fn read_directory(
 
 /// Returns what clients could do with ZooKeeper's data, but not with this configuration.
 pub(crate) fn advice(findings: &Findings, settings: &ServerSettings) -> Vec<String> {
-    let (quotas, largest) = (&findings.hard_quotas, findings.largest_data);
+    let quotas = &findings.hard_quotas;
+    let largest = findings.largest_data;
     let mut advice = Vec::new();
     if !quotas.is_empty() && !settings.features.ignores_quotas {
         let shown: Vec<_> = quotas.iter().take(MAX_QUOTAS).collect();

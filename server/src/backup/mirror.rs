@@ -74,7 +74,8 @@ pub fn mirror(options: &MirrorOptions) -> ExitCode {
         let security = options.client_configuration.as_deref().map(ClientSecurity::read).transpose()?;
         let ensemble = ZooKeeper::find(&options.servers, &security.unwrap_or_default())?;
         let copy = ensemble.follow(&clock, &signal)?;
-        let (findings, imported) = (copy.findings(), copy.finish(clock.now().wall)?);
+        let findings = copy.findings();
+        let imported = copy.finish(clock.now().wall)?;
         if imported.digest_matches == Some(false) {
             return Err(MirrorError::Differs.into());
         }
@@ -150,7 +151,9 @@ impl ZooKeeper {
     ) -> Result<ZooKeeperMirror, MirrorError> {
         let mut copy = None;
         let mut gaps = Gaps::default();
-        let (mut last_error, mut lost, began) = (String::new(), None, clock.now().time);
+        let mut last_error = String::new();
+        let mut lost = None;
+        let began = clock.now().time;
         loop {
             for (id, leader, stream) in self
                 .voters
@@ -335,7 +338,10 @@ mod tests {
     #[test]
     #[expect(clippy::disallowed_methods, reason = "the command runs in real time")]
     fn copy_is_refused_if_the_leader_stops_during_a_transaction_that_arrives_slowly() {
-        let (inform, up_to_date, snap, leader_info) = (8, 12, 15, 17);
+        let inform = 8;
+        let up_to_date = 12;
+        let snap = 15;
+        let leader_info = 17;
         let field = |data: &[u8]| [&(data.len() as u32).to_be_bytes(), data].concat();
         let packet = |kind: i32, data| [&kind.to_be_bytes()[..], &[0; 8], &field(data), &[0; 4]].concat();
         let empty_tree = [vec![0; 8], field(b"/"), field(b"BenWasHere")].concat();

@@ -27,7 +27,8 @@ pub(crate) async fn rescue(options: &RescueOptions) -> ExitCode {
         }
     };
     kept.iter().for_each(|kept| report_kept(kept));
-    let (file, zxid) = (options.file.display(), facts.zxid.as_u64());
+    let file = options.file.display();
+    let zxid = facts.zxid.as_u64();
     outln!("{file}: saved everything up to zxid {zxid:#x}, in epoch {}.", facts.epoch);
     if let Some(damage) = damage {
         outln!("Later data may be missing, because files are damaged: {damage}");

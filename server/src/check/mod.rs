@@ -176,7 +176,8 @@ impl Report {
     /// Runs the handshake between servers, with this server's stores on both sides.
     async fn check_peers(&mut self, plan: &ServerPlan, pem: Option<Pem>) {
         let Some((peers, pem)) = plan.peers.as_ref().zip(pem) else { return };
-        let (cluster, unused) = (plan.node.peer.cluster, (Ipv4Addr::LOCALHOST, 0).into());
+        let cluster = plan.node.peer.cluster;
+        let unused = (Ipv4Addr::LOCALHOST, 0).into();
         let security = Security::MutualTls(pem.for_peers());
         let config = TcpConfig::new(cluster, plan.server(), unused, peers.addresses.clone(), security);
         match self.check(try_handshake(&config).await.map_err(RunError::from)) {
@@ -231,7 +232,8 @@ impl Report {
         for Store { file, password_file, .. } in [&stores.own].into_iter().chain(&stores.trusted) {
             [file].into_iter().chain(password_file).chain(&stores.key).for_each(|file| self.has_read(file));
         }
-        let (now, file) = (Timestamp::now().as_second(), stores.own.file.display());
+        let now = Timestamp::now().as_second();
+        let file = stores.own.file.display();
         if now < pem.own_validity.from {
             self.problem(format!("the certificate in {file} is not valid yet; check the clocks"));
         }

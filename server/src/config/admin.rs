@@ -28,7 +28,8 @@ pub(super) fn parse(settings: &mut Settings, algorithm: DigestAlgorithm) -> Admi
     let address = address(settings);
     // As in ZooKeeper, the admin server has the certificate for the other servers.
     let stores = stores::parse(settings, "ssl.quorum").or_else(|| stores::parse(settings, "ssl"));
-    let (forced, unified) = (settings.enabled("admin.forceHttps"), settings.enabled("admin.portUnification"));
+    let forced = settings.enabled("admin.forceHttps");
+    let unified = settings.enabled("admin.portUnification");
     let needs_certificate = settings.enabled("admin.needClientAuth");
     let users = settings.list("admin.users");
     if let Some(entry) = settings.entry("admin.users") {
@@ -41,7 +42,8 @@ pub(super) fn parse(settings: &mut Settings, algorithm: DigestAlgorithm) -> Admi
     if address.is_none() {
         return AdminSettings::default();
     }
-    let (forces_https, has_tls) = (forced.is_some(), forced.or(unified));
+    let forces_https = forced.is_some();
+    let has_tls = forced.or(unified);
     if let (Some(entry), None) = (&has_tls, &stores) {
         let fix = "write ssl.quorum.keyStore.location=/path/server.pem, or ssl.keyStore.location";
         settings.problem(Problem::at(entry, "there is no certificate for the admin server", fix));

@@ -24,7 +24,8 @@ struct Substitution {
 impl Rules {
     /// Returns the rules, or the text from the first one that cannot be read.
     pub(crate) fn parse(text: &str) -> Result<Self, &str> {
-        let (mut rest, mut rules) = (text.trim(), Vec::new());
+        let mut rest = text.trim();
+        let mut rules = Vec::new();
         while !rest.is_empty() {
             let (rule, after) = Rule::parse(rest).ok_or(rest)?;
             rules.push(rule);
@@ -62,18 +63,21 @@ impl Rule {
         let (parts, format) = head.split_once(':')?;
         let parts: usize = parts.parse().ok()?;
         fill(format, &vec![""; parts.min(2) + 1])?;
-        let (mut filter, mut substitution) = (None, None);
+        let mut filter = None;
+        let mut substitution = None;
         if let Some(inner) = rest.strip_prefix('(') {
             let (pattern, after) = inner.split_once(')')?;
-            (filter, rest) = (Some(Regex::new(&format!("^(?:{pattern})$")).ok()?), after);
+            filter = Some(Regex::new(&format!("^(?:{pattern})$")).ok()?);
+            rest = after;
         }
         if let Some(inner) = rest.strip_prefix("s/") {
             let (from, after) = inner.split_once('/')?;
             let (to, after) = after.split_once('/')?;
             let from = Regex::new(from).ok()?;
-            let (to, is_repeated) = (replacement(to, from.captures_len())?, after.starts_with('g'));
-            (substitution, rest) =
-                (Some(Substitution { from, to, is_repeated }), after.get(usize::from(is_repeated)..)?);
+            let to = replacement(to, from.captures_len())?;
+            let is_repeated = after.starts_with('g');
+            substitution = Some(Substitution { from, to, is_repeated });
+            rest = after.get(usize::from(is_repeated)..)?;
         }
         Some((Self::Custom { parts, format: format.to_owned(), filter, substitution }, rest))
     }
@@ -106,7 +110,8 @@ fn fill(format: &str, name: &[&str]) -> Option<String> {
 
 /// Converts a replacement from Java's notation. `groups` is the number of groups, with the whole match.
 fn replacement(java: &str, groups: usize) -> Option<String> {
-    let (mut characters, mut text) = (java.chars(), String::new());
+    let mut characters = java.chars();
+    let mut text = String::new();
     while let Some(character) = characters.next() {
         match character {
             '$' => {

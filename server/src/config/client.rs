@@ -20,10 +20,8 @@ impl ClientSettings {
     pub(crate) fn parse(file: &Path, properties: &Properties) -> Result<Self, InvalidConfig> {
         let settings = &mut Settings::new(&file.display().to_string(), properties);
         let secure = settings.enabled("zookeeper.client.secure");
-        let (trusted, own) = (
-            stores::store(settings, "zookeeper.ssl.trustStore".to_owned()),
-            stores::parse(settings, "zookeeper.ssl"),
-        );
+        let trusted = stores::store(settings, "zookeeper.ssl.trustStore".to_owned());
+        let own = stores::parse(settings, "zookeeper.ssl");
         if let (Some(entry), None) = (&secure, &trusted) {
             let fix = "write zookeeper.ssl.trustStore.location=/path/ca.pem";
             settings.problem(Problem::at(entry, "there are no CA certificates to verify the servers", fix));

@@ -65,7 +65,8 @@ const PROTECTING: [&str; 10] = [
 /// Adds the properties whose keys the file does not have.
 pub(super) fn add(settings: &mut Settings, java: &JavaFlags) {
     java.problems.iter().for_each(|problem| settings.problem(problem.clone()));
-    let (file, mut chosen) = (settings.file().clone(), BTreeMap::<&str, Entry>::new());
+    let file = settings.file().clone();
+    let mut chosen = BTreeMap::<&str, Entry>::new();
     for flag in java.flags.iter().rev() {
         if let Some(text) = surprise(settings, flag) {
             settings.warn_at(&flag.place, text);
@@ -114,7 +115,8 @@ pub(super) fn add(settings: &mut Settings, java: &JavaFlags) {
 /// Returns a warning if a flag has no effect although its author probably expects one, or has an effect that it lacks in ZooKeeper.
 /// The warning omits the value, which may be a password.
 fn surprise(settings: &Settings, flag: &Flag) -> Option<String> {
-    let (name, file) = (printable(&flag.name), settings.file());
+    let name = printable(&flag.name);
+    let file = settings.file();
     if name == "java.security.manager" && !["allow", "disallow"].contains(&&*flag.value.0) {
         return Some(format!(
             "-D{name} has no effect, so quorate accepts connections that the security policy forbids"

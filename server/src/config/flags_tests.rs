@@ -78,7 +78,8 @@ fn comments_and_flags_of_others_are_left_out() {
         "# {SKIP}\nJVMFLAGS=\"-Dzookeeper.log.dir=$LOGS -Dzookeeper.tickTime=1 -Dhost=`hostname` \
          -Dzookeeper.reconfigEnabled=true\" # {SKIP}\nCLIENT_JVMFLAGS=\"$CLIENT_JVMFLAGS \\\n {SKIP}\"\n"
     );
-    let (mut parsed, plain) = (parse("", &[("java.env", &script)]), parse("", &[]));
+    let mut parsed = parse("", &[("java.env", &script)]);
+    let plain = parse("", &[]);
     // A JAAS file may refer to any property.
     parsed.settings.login.properties.clone_from(&plain.settings.login.properties);
     assert_eq!((parsed.problems, parsed.settings), (plain.problems, plain.settings));

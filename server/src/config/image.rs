@@ -30,8 +30,8 @@ pub(crate) fn is_read(variable: &str) -> bool {
 
 /// Returns the text of `zoo.cfg`. `variable` returns the value of a variable, unless that is empty.
 pub(crate) fn configuration(variable: impl Fn(&str) -> Option<String>) -> String {
-    let (servers, extra) =
-        (variable("ZOO_SERVERS").unwrap_or_default(), variable("ZOO_CFG_EXTRA").unwrap_or_default());
+    let servers = variable("ZOO_SERVERS").unwrap_or_default();
+    let extra = variable("ZOO_CFG_EXTRA").unwrap_or_default();
     let is_extra = |key| extra.split_whitespace().any(|line| line.split('=').next() == Some(key));
     let mut text = HEADING.to_owned();
     for (name, key, default) in SETTINGS {

@@ -27,7 +27,8 @@ pub(crate) fn section(
     section: &str,
     property: Property<'_>,
 ) -> Result<Option<Options>, (usize, &'static str)> {
-    let (mut parser, mut found) = (Parser { rest: text, whole: text }, None);
+    let mut parser = Parser { rest: text, whole: text };
+    let mut found = None;
     while let Some(token) = parser.next()? {
         let Token::Text(name) = token else { return Err(parser.error("the name of a section")) };
         parser.expect('{', "`{` after the name of the section")?;

@@ -141,7 +141,8 @@ pub(super) fn java_file(value: &str) -> PathBuf {
 
 impl Flag {
     fn parse(word: &[Cell]) -> Option<Self> {
-        let (first, written) = (word.first()?, text(word));
+        let first = word.first()?;
+        let written = text(word);
         // The JVM would get these quotes as a part of the value, but they are rarely meant that way.
         let plain = written.replace(['"', '\''], "");
         let property = plain.strip_prefix("-D")?;
@@ -183,7 +184,8 @@ impl Shell<'_> {
     }
 
     fn refuse(&mut self, place: &Place, error: impl Into<String>) {
-        let (file, line) = (Arc::clone(&place.file), Some(place.line));
+        let file = Arc::clone(&place.file);
+        let line = Some(place.line);
         let problem =
             Problem { file, line, setting: None, error: error.into(), fix: WRITE_IT_OUT.to_owned() };
         if self.found.unread.insert(place.to_string()) {
@@ -210,8 +212,8 @@ impl Shell<'_> {
         match script::commands(text) {
             Ok(commands) => {
                 for command in commands {
-                    let (place, is_conditional) =
-                        (at(command.line), is_conditional || command.is_conditional);
+                    let place = at(command.line);
+                    let is_conditional = is_conditional || command.is_conditional;
                     self.execute(&Command { is_conditional, ..command }, &place);
                     if self.expanded > MAX_EXPANDED {
                         return self

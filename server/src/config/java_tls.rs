@@ -16,7 +16,8 @@ const DISABLING_KEYS: [&str; 2] = ["jdk.tls.disabledAlgorithms", "jdk.certpath.d
 
 /// Returns the flags that would restrict a port of this server, and that `settings` does not repeat.
 pub(super) fn restrictions(settings: &ServerSettings, java: &JavaFlags) -> Vec<JavaRestriction> {
-    let (clients, admin) = (settings.tls.clients.as_ref(), settings.admin.tls.as_ref());
+    let clients = settings.tls.clients.as_ref();
+    let admin = settings.admin.tls.as_ref();
     let verifies_certificates = settings.ensemble.security.stores().is_some()
         || clients.iter().chain(&admin).any(|tls| tls.client_auth != ClientAuth::None);
     // The servers use only TLS 1.3 with each other, and the admin server has no list of suites.

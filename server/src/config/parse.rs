@@ -219,7 +219,8 @@ fn secure(settings: &mut Settings) -> Option<Listen> {
     let entry = settings.entry("secureClientPort");
     let port = settings.port("secureClientPort").filter(|port| *port != 0);
     let stores = stores::parse(settings, "ssl");
-    let (entry, port) = (entry?, port?);
+    let entry = entry?;
+    let port = port?;
     stores::check_port(settings, &entry, stores.as_ref());
     stores.map(|_| Listen { host, port })
 }
@@ -275,7 +276,8 @@ fn peers(settings: &mut Settings, servers: &BTreeMap<u64, EnsembleServer>, stand
 fn tls(settings: &mut Settings, clients: &Clients) -> TlsSettings {
     let for_clients = stores::parse(settings, "ssl");
     let unified = settings.enabled("client.portUnification");
-    let (protocols, suites) = (settings.list("ssl.enabledProtocols"), settings.list("ssl.ciphersuites"));
+    let protocols = settings.list("ssl.enabledProtocols");
+    let suites = settings.list("ssl.ciphersuites");
     let client_auth = stores::client_auth(settings);
     if let Some(entry) = &unified {
         stores::check_port(settings, entry, for_clients.as_ref());

@@ -71,9 +71,11 @@ impl Properties {
         let entries = logical_lines(text)
             .filter_map(|(line, text)| {
                 let (key, value) = split(&text);
-                let (key, value) = (unescape(key), unescape(value));
+                let key = unescape(key);
+                let value = unescape(value);
                 let place = Place { file: Arc::clone(&file), line };
-                let (key, value) = (key.trim().to_owned(), value.trim().to_owned());
+                let key = key.trim().to_owned();
+                let value = value.trim().to_owned();
                 (!key.is_empty()).then_some(Entry { key, value, place })
             })
             .collect();

@@ -39,9 +39,12 @@ pub(super) struct Command {
 pub(super) fn commands(text: &str) -> Result<Vec<Command>, usize> {
     let text = text.replace("\r\n", "\n").replace('\r', "\n");
     let mut reader = Reader { rest: text.chars().peekable(), line: 1 };
-    let (mut commands, mut nesting, mut follows_test) = (Vec::new(), Nesting::default(), false);
+    let mut commands = Vec::new();
+    let mut nesting = Nesting::default();
+    let mut follows_test = false;
     while reader.rest.peek().is_some() {
-        let (line, mut words) = (reader.line, reader.words()?);
+        let line = reader.line;
+        let mut words = reader.words()?;
         let is_nested = nesting.enter(&mut words);
         let end = reader.next();
         let is_test = matches!(end, Some('&' | '|'));
@@ -128,11 +131,16 @@ impl Reader<'_> {
     }
 
     fn word(&mut self, is_end: &dyn Fn(char) -> bool, depth: usize) -> Result<Word, usize> {
-        let (mut word, mut quote, mut opened) = (Word::new(), None, self.line);
+        let mut word = Word::new();
+        let mut quote = None;
+        let mut opened = self.line;
         while let Some(character) = self.next_if(|character| quote.is_some() || !is_end(character)) {
             match (quote, character) {
                 (Some(open), _) if open == character => quote = None,
-                (None, '"' | '\'') => (quote, opened) = (Some(character), self.line),
+                (None, '"' | '\'') => {
+                    quote = Some(character);
+                    opened = self.line;
+                }
                 (Some('\''), _) => word.push(Part::Character(character, self.line)),
                 (_, '\\') => match self.next_if(|next| quote.is_none() || "\"\\$`\n".contains(next)) {
                     Some('\n') => {}
@@ -175,7 +183,8 @@ impl Reader<'_> {
 
     /// Skips what is enclosed by two signs, after the first of them.
     fn skip_to(&mut self, open: char, close: char) -> Result<Part, usize> {
-        let (line, mut depth) = (self.line, 1);
+        let line = self.line;
+        let mut depth = 1;
         while depth > 0 {
             match self.next().ok_or(line)? {
                 character if character == close => depth -= 1,

@@ -171,7 +171,8 @@ impl Settings {
         range: RangeInclusive<i64>,
     ) -> Option<(i64, Entry)> {
         let entry = self.entry(key)?;
-        let (min, max) = (*range.start(), *range.end());
+        let min = *range.start();
+        let max = *range.end();
         // Java reads its properties in hexadecimal too.
         let hex = entry.value.strip_prefix("0x").filter(|_| keys::is_property(key));
         match hex.map_or_else(|| entry.value.parse(), |digits| i64::from_str_radix(digits, 16)) {

@@ -58,8 +58,8 @@ pub(crate) struct Store {
 
 /// Parses the stores whose keys begin with `prefix`. Returns `None` if there is no key store.
 pub(crate) fn parse(settings: &mut Settings, prefix: &str) -> Option<Stores> {
-    let (own, trusted) =
-        (store(settings, format!("{prefix}.keyStore")), store(settings, format!("{prefix}.trustStore")));
+    let own = store(settings, format!("{prefix}.keyStore"));
+    let trusted = store(settings, format!("{prefix}.trustStore"));
     let key = settings.text(&format!("{prefix}.keyStore.keyLocation")).map(PathBuf::from);
     Some(Stores { own: own?, key, trusted })
 }

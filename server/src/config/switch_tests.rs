@@ -98,8 +98,8 @@ fn no_switch_is_read_more_loosely_than_zookeeper_reads_it() {
             |on: Option<bool>| on.map_or(Refused, |on| if on == protects { Protected } else { Open });
         for value in VALUES {
             let parsed = parse(key, value);
-            let (theirs, ours) =
-                (outcome(reader(value)), outcome(parsed.problems.is_empty().then(|| is_on(&parsed))));
+            let theirs = outcome(reader(value));
+            let ours = outcome(parsed.problems.is_empty().then(|| is_on(&parsed)));
             // No ZooKeeper runs with this value, and its meaning is plain.
             let is_plain = (theirs, value) == (Refused, "yes") && !protects;
             assert!(

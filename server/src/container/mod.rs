@@ -75,7 +75,8 @@ async fn serve(options: &ContainerOptions) -> Result<(), RunError> {
     let directories = setup.plan.directories.clone();
     data_dir::finish_interrupted(&directories)?;
     let Some(server) = run::start(setup, &mut stop).await? else { return Ok(()) };
-    let (node, mut is_removed) = (server.node().clone(), false);
+    let node = server.node().clone();
+    let mut is_removed = false;
     let end = async {
         tokio::select! {
             signal = stop => signal,

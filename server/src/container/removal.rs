@@ -24,8 +24,12 @@ pub(super) async fn remove(
     ids: &[u64],
     stop: impl Future<Output = &'static str> + Send,
 ) -> Result<(), RunError> {
-    (setup.settings.admin.address, setup.settings.metrics, setup.settings.backups) = (None, None, None);
-    (setup.plan.clients.plain, setup.plan.clients.secure, setup.plan.may_start_new) = (None, None, false);
+    setup.settings.admin.address = None;
+    setup.settings.metrics = None;
+    setup.settings.backups = None;
+    setup.plan.clients.plain = None;
+    setup.plan.clients.secure = None;
+    setup.plan.may_start_new = false;
     setup.plan.node.peer.set_founds_when_all_are_new(false);
     let interrupted = || RunError::System {
         what: "confirmation that the servers were removed",

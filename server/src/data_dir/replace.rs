@@ -31,8 +31,9 @@ pub(crate) fn replace_data(
     let setup = Setup::load(config)?;
     let plan = &setup.plan;
     let current = &plan.directories;
+    let _pid = hold(current)?;
     #[expect(clippy::disallowed_methods, reason = "an offline command waits in real time")]
-    let (_pid, began) = (hold(current)?, Instant::now());
+    let began = Instant::now();
     ensure_not_interrupted(current)?;
     let new = with_suffix(current, "new");
     // An interrupted attempt may have left the marker and the directories behind.
@@ -99,7 +100,8 @@ pub(crate) fn move_data_away(current: &Directories) -> Result<String, RunError> 
 
 /// Moves the data of a removed server away, in place of that of an earlier removal. Returns the new name.
 pub(crate) fn move_away_removed(current: &Directories) -> Result<PathBuf, RunError> {
-    let (_pid, old) = (hold(current)?, with_suffix(current, "removed"));
+    let _pid = hold(current)?;
+    let old = with_suffix(current, "removed");
     remove(&old)?;
     move_to(current, &old)?;
     Ok(old.snapshots)
@@ -136,7 +138,8 @@ fn give_to_owner(path: &Path) -> Result<(), RunError> {
 
 /// Shows on a terminal how much was read of at most `total` bytes, and how much was written to `new`, until it is dropped.
 pub(crate) fn show_progress(what: &'static str, total: u64, new: &Directories) -> impl Sized + use<> {
-    let (dirs, before): (Vec<_>, _) = (each(new).collect(), disk::bytes_read());
+    let dirs: Vec<_> = each(new).collect();
+    let before = disk::bytes_read();
     progress(what, move |_| {
         let written = megabytes(dirs.iter().map(|dir| disk::size(dir)).sum());
         match disk::bytes_read()
@@ -174,7 +177,8 @@ pub(crate) fn ensure_not_interrupted(directories: &Directories) -> Result<(), Ru
 /// Returns names for the old data, which contain the time and are not taken yet.
 fn unused_name(directories: &Directories) -> Directories {
     let now = Timestamp::now().strftime("%Y%m%dT%H%M%SZ").to_string();
-    let (mut old, mut count) = (with_suffix(directories, &format!("before-{now}")), 1);
+    let mut old = with_suffix(directories, &format!("before-{now}"));
+    let mut count = 1;
     while each(&old).any(|dir| dir.exists()) {
         count += 1;
         old = with_suffix(directories, &format!("before-{now}-{count}"));

@@ -84,7 +84,8 @@ mod tests {
     use super::*;
 
     fn stat(owner: u64) -> Stat {
-        let (zxid, time) = (Zxid::ZERO, WallTime::default());
+        let zxid = Zxid::ZERO;
+        let time = WallTime::default();
         Stat {
             czxid: zxid,
             mzxid: zxid,

@@ -105,10 +105,15 @@ pub async fn load_from(client: &Client, input: impl BufRead) -> Result<Loaded, L
         };
         stored.await.map_err(|reason| LoadError { line: number, reason })
     });
-    let (mut stores, mut loaded) = (std::pin::pin!(stores.buffered(PARALLEL)), Loaded::default());
-    let (mut counters, mut quotas, mut is_open, mut end) = (Counters::default(), Vec::new(), false, 1);
+    let mut stores = std::pin::pin!(stores.buffered(PARALLEL));
+    let mut loaded = Loaded::default();
+    let mut counters = Counters::default();
+    let mut quotas = Vec::new();
+    let mut is_open = false;
+    let mut end = 1;
     while let Some((stored, line, number)) = stores.try_next().await? {
-        (is_open, end) = ((is_open || line.first) && !line.last, number + 1);
+        is_open = (is_open || line.first) && !line.last;
+        end = number + 1;
         counters.note(&line).map_err(|reason| LoadError { line: number, reason })?;
         match stored {
             Some(stored) => loaded.count(stored),
@@ -136,7 +141,8 @@ async fn store(client: &Client, line: &Line) -> Result<Stored, String> {
     if line.ephemeral.is_some() {
         return Ok(Stored::Ignored);
     }
-    let (data, acl) = (line.data()?.map(Bytes::from), line.acl()?);
+    let data = line.data()?.map(Bytes::from);
+    let acl = line.acl()?;
     let path = line.path.as_str();
     let to_error = |error| match error {
         ClientError::TooLarge { code: ErrorCode::BadArguments, .. } => {

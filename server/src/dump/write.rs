@@ -148,8 +148,8 @@ impl<W: Write> Dump<'_, W> {
                 None => drop(levels.pop()),
                 Some(Ok(Some((mut line, stat)))) => {
                     if stat.num_children > 0 {
-                        let (names, counter) =
-                            (names(self.client, &line.path).await?, sequence::counter(&stat));
+                        let names = names(self.client, &line.path).await?;
+                        let counter = sequence::counter(&stat);
                         let is_numbered = names.iter().any(|name| sequence::is_numbered(name, counter));
                         line.sequence =
                             Some(counter).filter(|counter| is_numbered && *counter > names.len() as u64);

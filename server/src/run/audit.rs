@@ -61,7 +61,8 @@ impl Monitor for Audit {
         self.counters.input(now, input);
         match input {
             Input::Connect(client, request) => {
-                let (identities, open) = (request.identities.clone(), HashMap::new());
+                let identities = request.identities.clone();
+                let open = HashMap::new();
                 self.clients.lock().insert(*client, Client { session: SessionId::NONE, identities, open });
             }
             Input::Request(ClientRequest { client, tag, request }) => {

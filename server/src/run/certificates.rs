@@ -56,7 +56,8 @@ impl Certificates {
         trust_check: Option<TrustCheck>,
         open: impl FnOnce(Pem) -> Result<(T, Replace), RunError>,
     ) -> Result<T, RunError> {
-        let (hash, pem) = (hash(stores), Pem::read(stores)?);
+        let hash = hash(stores);
+        let pem = Pem::read(stores)?;
         let (opened, replace) = open(pem.clone())?;
         self.ports.push(Port {
             peers,
@@ -77,7 +78,8 @@ impl Certificates {
         settings: &ClientTlsSettings,
     ) -> Result<Arc<ClientTls>, RunError> {
         self.add(peers, &settings.stores, None, |pem| {
-            let (tls, auth) = (Arc::new(pem.acceptor(settings)?), settings.client_auth);
+            let tls = Arc::new(pem.acceptor(settings)?);
+            let auth = settings.client_auth;
             Ok((Arc::clone(&tls), move |pem: Pem| Ok(tls.replace(&pem.for_clients(auth))?)))
         })
     }
@@ -137,7 +139,8 @@ async fn next(signal: Option<&mut Signal>) {
 
 impl Port {
     fn check(&mut self, node: &Node, is_forced: bool) {
-        let (peers, hash) = (self.peers, hash(&self.stores));
+        let peers = self.peers;
+        let hash = hash(&self.stores);
         let now = Timestamp::now().as_second();
         let is_news = self.hash != hash || is_forced;
         if is_news || self.has_successor(now) {

@@ -68,7 +68,8 @@ pub(super) fn rules(
     host: Host,
     certificates: &mut Certificates,
 ) -> Result<PortRules, RunError> {
-    let (Setup { settings, .. }, clients) = (setup, &setup.plan.clients);
+    let Setup { settings, .. } = setup;
+    let clients = &setup.plan.clients;
     let connection = ConnectionOptions {
         max_frame: usize::try_from(clients.max_buffer).unwrap_or(usize::MAX),
         extended_types: settings.features.extended_types,
@@ -124,11 +125,13 @@ impl PortRules {
     pub(super) async fn follow_members(self, node: Node, listed: Option<ClientAddress>, configured: u16) {
         let own =
             |status: &Status| status.members.address(status.server).and_then(|line| line.client.clone());
-        let (mut last, mut _open) = (listed.clone(), None);
+        let mut last = listed.clone();
+        let mut _open = None;
         while let Ok(status) =
             node.until_role_or_members(|status| status.serving && own(status) != last).await
         {
-            (last, _open) = (own(&status), None);
+            last = own(&status);
+            _open = None;
             let is_other = |new: &ClientAddress| {
                 new.port != configured && listed.as_ref().is_none_or(|old| old.port != new.port)
             };

@@ -34,7 +34,8 @@ pub(super) async fn keep(node: Node, file: PathBuf) {
         else {
             return;
         };
-        (members, is_due) = (status.members, true);
+        members = status.members;
+        is_due = true;
     }
 }
 

@@ -21,7 +21,8 @@ pub(super) struct Host {
 
 impl Host {
     pub(super) fn new(settings: &ServerSettings, plan: &ServerPlan, counters: Arc<Counters>) -> Self {
-        let (settings, directories) = (settings::lines(settings, plan), plan.directories.both());
+        let settings = settings::lines(settings, plan);
+        let directories = plan.directories.both();
         Self { settings, directories, counters, clock: Arc::default() }
     }
 }

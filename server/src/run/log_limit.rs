@@ -53,7 +53,8 @@ impl<S: Subscriber> Layer<S> for LogLimit {
         }
         let lines = self.count(metadata.callsite());
         if lines == LINES_PER_MINUTE + 1 {
-            let (module, line) = (metadata.target(), metadata.line().unwrap_or_default());
+            let module = metadata.target();
+            let line = metadata.line().unwrap_or_default();
             tracing::warn!(
                 module,
                 line,
@@ -89,8 +90,10 @@ mod tests {
 
     #[test]
     fn lines_of_one_statement_are_limited_per_minute() {
-        let (log, seconds) = (Log::default(), Arc::new(AtomicU64::new(7)));
-        let (writer, clock) = (log.clone(), Arc::clone(&seconds));
+        let log = Log::default();
+        let seconds = Arc::new(AtomicU64::new(7));
+        let writer = log.clone();
+        let clock = Arc::clone(&seconds);
         let limit = LogLimit::new(move || Duration::from_secs(clock.load(Ordering::Relaxed)));
         let subscriber = tracing_subscriber::fmt().with_writer(move || writer.clone()).finish().with(limit);
         tracing::subscriber::with_default(subscriber, || {

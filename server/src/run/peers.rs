@@ -33,7 +33,8 @@ pub(super) async fn open(
     thread: &Handle,
     certificates: &mut Certificates,
 ) -> Result<Arc<dyn Transport>, RunError> {
-    let (cluster, server) = (node.peer.cluster, node.peer.server);
+    let cluster = node.peer.cluster;
+    let server = node.peer.server;
     let Some(plan) = plan else { return Ok(Arc::new(Hub::new(cluster).join(server))) };
     let listen = own_address(&plan.listen).await;
     if let Some(warning) = loopback_warning(plan, listen) {
@@ -115,7 +116,8 @@ fn is_own(ip: IpAddr) -> bool {
 
 /// Returns the warning about its address that the server would log at startup. Does not wait for a slow name service.
 pub(crate) async fn check_own_name(plan: &PeerPlan) -> Option<String> {
-    let (name, (sender, found)) = ((plan.listen.host.clone(), plan.listen.port), oneshot::channel());
+    let name = (plan.listen.host.clone(), plan.listen.port);
+    let (sender, found) = oneshot::channel();
     // Unlike tokio's own lookup, a detached thread does not delay the exit.
     std::thread::Builder::new().spawn(move || drop(sender.send(name.to_socket_addrs()))).ok()?;
     let Ok(Ok(Ok(mut found))) = timeout(LOOKUP_INTERVAL, found).await else { return None };

@@ -23,7 +23,8 @@ pub(super) enum Verdict {
 
 impl TrustCheck {
     pub(super) fn judge(&self, in_use: &Pem, new: &Pem) -> Verdict {
-        let (in_use, new) = (in_use.clone().for_peers(), new.clone().for_peers());
+        let in_use = in_use.clone().for_peers();
+        let new = new.clone().for_peers();
         // Files that cannot be used at all fail to load, with a better message.
         let Some(Err(reason)) = self.handshake(new.clone()) else { return Verdict::Apply };
         let completed = TlsConfig {

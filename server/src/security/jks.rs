@@ -27,7 +27,8 @@ pub(super) fn read(file: &[u8], password: &str) -> Result<Content, &'static str>
 }
 
 fn entries(mut rest: &[u8]) -> Option<Content> {
-    let (mut keys, mut others) = (Vec::new(), Vec::new());
+    let mut keys = Vec::new();
+    let mut others = Vec::new();
     for _ in 0..rest.try_get_u32().ok()? {
         let has_key = rest.try_get_u32().ok()? == 1;
         skip_text(&mut rest)?;

@@ -29,7 +29,8 @@ pub(super) fn add(
         let realm = default_realm(settings, &service, keytab)?;
         if lacks_realm {
             if !service.realms().contains(&realm) {
-                let (principal, realm) = (printable(principal), printable(&realm));
+                let principal = printable(principal);
+                let realm = printable(&realm);
                 return Err(unusable(
                     keytab,
                     format!(
@@ -51,7 +52,8 @@ pub(super) fn add(
     if let Some(rules) = rules {
         service = service.with_short_names(move |name, default_realm| rules.apply(name, default_realm));
     }
-    let (access, file) = (access.with_kerberos(service.clone()), keytab.to_owned());
+    let access = access.with_kerberos(service.clone());
+    let file = keytab.to_owned();
     let reload = move || {
         service.replace_keytab(&input::read(&file, MAX_STORE_LEN)?).map_err(|error| unusable(&file, error))
     };

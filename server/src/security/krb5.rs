@@ -80,7 +80,8 @@ mod tests {
     #[test]
     fn default_realm_is_found_in_its_section_and_in_included_files() {
         let dir = tempfile::tempdir().unwrap();
-        let (main, parts) = (dir.path().join("krb5.conf"), dir.path().join("parts"));
+        let main = dir.path().join("krb5.conf");
+        let parts = dir.path().join("parts");
         fs::create_dir(&parts).unwrap();
         fs::write(parts.join("a.conf.old"), "[libdefaults]\ndefault_realm = OLD").unwrap();
         fs::write(parts.join("b.conf"), "[libdefaults]\ndefault_realm = INCLUDED").unwrap();

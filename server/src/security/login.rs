@@ -57,7 +57,8 @@ pub(crate) fn read(settings: &LoginSettings, mut warn: impl FnMut(String)) -> Re
         (Some(file), Some(principal)) => {
             let file = Path::new(file.strip_prefix("file:").unwrap_or(file));
             let (with, used) = with_kerberos(access, settings, file, principal)?;
-            (access, keytab) = (with, Some(used));
+            access = with;
+            keytab = Some(used);
             // With the principal `*`, ZooKeeper does not use Kerberos, and so accepts passwords.
             if principal != "*" && !users.is_empty() {
                 warn(

@@ -145,7 +145,8 @@ fn pkcs12(bytes: &[u8], password: &str) -> Result<Content, &'static str> {
     if store.private_key_chain().is_none() {
         store = open(Pkcs12ImportPolicy::Raw)?;
     }
-    let (mut keys, mut others) = (Vec::new(), Vec::new());
+    let mut keys = Vec::new();
+    let mut others = Vec::new();
     for (_, entry) in store.entries() {
         match entry {
             KeyStoreEntry::Certificate(certificate) => others.push(certificate.as_der().to_vec()),
@@ -172,7 +173,8 @@ fn read_pem(text: &str, password: &str) -> Result<Content, &'static str> {
     }
     let mut content = Content::default();
     for block in &blocks {
-        let (label, der) = (block.tag(), block.contents().to_vec());
+        let label = block.tag();
+        let der = block.contents().to_vec();
         match label {
             CERTIFICATE | "X509 CERTIFICATE" => content.chain.push(der),
             "ENCRYPTED PRIVATE KEY" => {
@@ -181,7 +183,8 @@ fn read_pem(text: &str, password: &str) -> Result<Content, &'static str> {
                 content.key = Some(info.decrypt(password).map_err(|_| WRONG_PASSWORD)?.as_bytes().to_vec());
             }
             _ if label.ends_with(KEY) => {
-                (content.key, content.key_label) = (Some(der), Some(label.to_owned()))
+                content.key = Some(der);
+                content.key_label = Some(label.to_owned());
             }
             _ => {}
         }

@@ -32,9 +32,10 @@ pub(crate) struct Trial {
 /// Connects to the port as a client. The stores of the real clients are not known. So this client trusts the port's own
 /// authorities, and presents the port's own certificate if those authorities have issued it.
 pub(crate) async fn run(pem: &Pem, settings: &ClientTlsSettings) -> Trial {
-    let (chain, authorities) =
-        (certificates(&pem.chain), certificates(pem.authorities.as_deref().unwrap_or_default()));
-    let (mut trial, store) = (Trial::default(), &settings.stores.own.name);
+    let chain = certificates(&pem.chain);
+    let authorities = certificates(pem.authorities.as_deref().unwrap_or_default());
+    let mut trial = Trial::default();
+    let store = &settings.stores.own.name;
     let Some((own, parsed)) = chain.first().and_then(|own| Some((own, chain::parse(own)?))) else {
         return trial;
     };

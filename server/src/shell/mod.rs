@@ -86,7 +86,8 @@ fn run_one(options: ShellOptions, command: &[String]) -> io::Result<bool> {
 }
 
 fn run_piped(options: ShellOptions) -> io::Result<bool> {
-    let (mut shell, mut has_skipped) = (Shell::open(options, print_event)?, false);
+    let mut shell = Shell::open(options, print_event)?;
+    let mut has_skipped = false;
     for line in input::lines(io::stdin().lock()) {
         let line = match line {
             // A lossy conversion could write wrong data to a node.

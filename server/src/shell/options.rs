@@ -41,7 +41,8 @@ impl ShellOptions {
         let mut server = "localhost:2181";
         let mut timeout = "30000";
         let mut read_only = false;
-        let (mut security, mut secret) = (None, SecretOptions::default());
+        let mut security = None;
+        let mut secret = SecretOptions::default();
         let mut style = Style::ZkCli;
         let mut command = None;
         let mut remaining = words.iter();

@@ -18,8 +18,10 @@ fn is_open(host: &str, port: u16) -> bool {
 /// Starts the only voter of an ensemble, with `settings` as its whole configuration of ports for clients. Its line ends with
 /// `listed`. In both, `PORT` stands for its client port. Returns its line without that end too.
 async fn voter(dir: &TempDir, settings: &str, listed: &str) -> (TestServer, String) {
-    let (mut server, [quorum, election]) = (TestServer::standalone(dir, ""), free_ports());
-    let (line, data) = (format!("server.1=127.0.0.1:{quorum}:{election}"), server.data.display());
+    let mut server = TestServer::standalone(dir, "");
+    let [quorum, election] = free_ports();
+    let line = format!("server.1=127.0.0.1:{quorum}:{election}");
+    let data = server.data.display();
     let text = format!(
         "dataDir={data}\ninitLimit=7200\nsyncLimit=7200\nstandaloneEnabled=false\nadmin.serverPort={}\n{line}{listed}\n{settings}",
         server.admin
@@ -48,7 +50,8 @@ async fn client_port_is_open_only_at_the_host_that_the_file_names() {
 #[tokio::test]
 #[cfg(target_os = "linux")]
 async fn moved_client_port_keeps_the_configured_host() {
-    let (dir, [moved]) = (TempDir::new(), free_ports());
+    let dir = TempDir::new();
+    let [moved] = free_ports();
     let (server, line) = voter(&dir, "clientPortAddress=127.0.0.1", ";PORT").await;
     server.join(&format!("{line};{moved}")).await;
     wait_until("the new port is open", || async { is_open("127.0.0.1", moved).then_some(()) }).await;
@@ -58,7 +61,8 @@ async fn moved_client_port_keeps_the_configured_host() {
 #[tokio::test]
 async fn skip_acl_opens_the_members_only_together_with_reconfig_enabled() {
     for (reconfig, is_allowed) in [("", false), ("reconfigEnabled=true", true)] {
-        let (dir, [quorum, election]) = (TempDir::new(), free_ports());
+        let dir = TempDir::new();
+        let [quorum, election] = free_ports();
         let (server, _) = voter(&dir, &format!("skipACL=yes\n{reconfig}"), ";127.0.0.1:PORT").await;
         let client = quorate::Client::connect(&format!("127.0.0.1:{}", server.client)).await.unwrap();
         let observer = format!("server.2=127.0.0.1:{quorum}:{election}:observer").parse().unwrap();

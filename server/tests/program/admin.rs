@@ -19,8 +19,8 @@ async fn envi_has_the_host_name() {
     let mut server = TestServer::standalone(&dir, "4lw.commands.whitelist=envi\n");
     server.run();
     Client::connect(server.client).await;
-    let (mut stream, mut reply) =
-        (TcpStream::connect(("127.0.0.1", server.client)).await.unwrap(), String::new());
+    let mut stream = TcpStream::connect(("127.0.0.1", server.client)).await.unwrap();
+    let mut reply = String::new();
     stream.write_all(b"envi").await.unwrap();
     stream.read_to_string(&mut reply).await.unwrap();
     assert!(reply.contains("\nhost.name="), "{reply}");

@@ -16,7 +16,8 @@ async fn until_metric(server: &TestServer, start: &str) {
 
 #[tokio::test]
 async fn backup_of_a_running_server_is_restored_on_another_one() {
-    let (dir, new_dir) = (TempDir::new(), TempDir::new());
+    let dir = TempDir::new();
+    let new_dir = TempDir::new();
     let file = dir.0.join("today");
     let backup = Path::new("backup");
     let mut server = TestServer::standalone(&dir, "");
@@ -144,7 +145,8 @@ async fn member_runs_alone_only_after_a_recovery_that_names_the_others_as_lost()
 #[tokio::test]
 async fn restores_on_all_servers_form_one_ensemble() {
     let dir = TempDir::new();
-    let (file, mut servers) = (dir.0.join("today"), TestServer::three(&dir, ""));
+    let file = dir.0.join("today");
+    let mut servers = TestServer::three(&dir, "");
     servers.iter_mut().for_each(TestServer::run);
     assert_eq!(Client::connect(servers[0].client).await.create("/kept", b"x").await, Some(0));
     assert_eq!(run(&[Path::new("backup"), &servers[0].file, &file]).await.0, Some(0));
@@ -178,7 +180,8 @@ async fn interrupted_recovery_is_not_repeated_with_a_part_of_the_data() {
     let recover = [Path::new("recover"), Path::new("--accept-loss"), &config];
     assert_eq!(run(&recover).await.0, Some(0));
     // This is the state just before the last rename.
-    let (log, new_log) = (dir.0.join("log/quorate"), dir.0.join("log/quorate.new"));
+    let log = dir.0.join("log/quorate");
+    let new_log = dir.0.join("log/quorate.new");
     fs::rename(&log, &new_log).unwrap();
     fs::write(server.data.join("quorate.renaming"), "").unwrap();
 
@@ -239,7 +242,8 @@ async fn backup_that_has_never_been_saved_shows_in_the_metrics() {
 #[tokio::test]
 async fn server_whose_data_was_moved_away_is_restored_from_a_pipe_for_the_owner_of_its_directory() {
     let dir = TempDir::new();
-    let (mut server, file) = (TestServer::standalone(&dir, ""), dir.0.join("today"));
+    let mut server = TestServer::standalone(&dir, "");
+    let file = dir.0.join("today");
     server.run();
     assert_eq!(Client::connect(server.client).await.create("/kept", b"x").await, Some(0));
     assert_eq!(run(&[Path::new("backup"), &server.file, &file]).await.0, Some(0));

@@ -5,7 +5,8 @@ use super::harness::{TempDir, TestServer, run};
 
 /// Returns the report of `quorate check`, as an error if it finds a problem. Checks that the server gives the same verdict.
 pub(crate) async fn verdict(server: &mut TestServer) -> Result<String, String> {
-    let ((code, report), started) = (server.command("check").await, server.run_until_started().await);
+    let (code, report) = server.command("check").await;
+    let started = server.run_until_started().await;
     let (Ok(log) | Err(log)) = &started;
     assert_eq!(code == Some(0), started.is_ok(), "{report}{log}");
     assert!(!report.contains("hunter2") && !log.contains("hunter2"), "{report}{log}");

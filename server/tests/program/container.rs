@@ -9,7 +9,8 @@ use super::harness::{PROGRAM, TempDir, free_ports, get, wait_until};
 
 #[tokio::test]
 async fn variables_configure_a_server_that_keeps_the_id_of_its_volume() {
-    let (dir, [port, quorum]) = (TempDir::new(), free_ports());
+    let dir = TempDir::new();
+    let [port, quorum] = free_ports();
     let container = |id: &str| {
         let mut command = Command::new(PROGRAM);
         command
@@ -78,8 +79,10 @@ async fn variables_of_a_different_image_for_members_or_protections_are_refused_b
 
 #[tokio::test]
 async fn commands_read_the_variables_and_a_paused_container_leaves_the_data_to_them() {
-    let (dir, [port, quorum, metrics]) = (TempDir::new(), free_ports());
-    let (home, servers) = (dir.0.join("7"), format!("server.7=127.0.0.1:{quorum}:1;127.0.0.1:{port}"));
+    let dir = TempDir::new();
+    let [port, quorum, metrics] = free_ports();
+    let home = dir.0.join("7");
+    let servers = format!("server.7=127.0.0.1:{quorum}:1;127.0.0.1:{port}");
     let extra = format!(
         "metricsProvider.className=PrometheusMetricsProvider metricsProvider.httpHost=127.0.0.1 metricsProvider.httpPort={metrics}"
     );
@@ -100,7 +103,8 @@ async fn commands_read_the_variables_and_a_paused_container_leaves_the_data_to_t
 
 #[tokio::test]
 async fn guest_removes_a_server_which_later_returns_with_its_old_volume() {
-    let (dir, ports): (_, [[u16; 2]; 4]) = (TempDir::new(), std::array::from_fn(|_| free_ports()));
+    let dir = TempDir::new();
+    let ports: [[u16; 2]; 4] = std::array::from_fn(|_| free_ports());
     let line =
         |id: usize| format!("server.{id}=127.0.0.1:{}:1;127.0.0.1:{} ", ports[id - 1][0], ports[id - 1][1]);
     let container = |id: usize, arguments| {

@@ -70,7 +70,8 @@ async fn dump_of_a_missing_node_fails() {
 
 #[tokio::test]
 async fn dumped_tree_is_loaded_into_another_server() {
-    let (dir, other_dir) = (TempDir::new(), TempDir::new());
+    let dir = TempDir::new();
+    let other_dir = TempDir::new();
     let mut server = TestServer::standalone(&dir, "");
     server.run();
     let mut client = Client::connect(server.client).await;

@@ -41,7 +41,8 @@ async fn start(dir: &TempDir, count: usize) -> (Vec<Server>, String) {
 async fn each_tool_reaches_the_replicas_with_their_secret() {
     let dir = TempDir::new();
     let (servers, address) = start(&dir, 3).await;
-    let (client, address) = (servers[0].client().unwrap(), address.as_str());
+    let client = servers[0].client().unwrap();
+    let address = address.as_str();
     client.put("/data", "value").await.unwrap();
     let _guard = Lock::new(&client, "/lock").unwrap().named("builder").acquire().await.unwrap();
     let shards = Shards::new(&client, "/orders", 4).unwrap();
@@ -59,7 +60,8 @@ async fn each_tool_reaches_the_replicas_with_their_secret() {
     let members = members.await;
     assert!(members.contains("leader") && members.contains("rack-0"), "{members}");
 
-    let (secret, backup) = (dir.0.join("secret"), dir.0.join("backup"));
+    let secret = dir.0.join("secret");
+    let backup = dir.0.join("backup");
     fs::write(&secret, format!("\u{feff}{SECRET}\r\n")).unwrap();
     let words = ["backup", "--secret-file", secret.to_str().unwrap(), address, backup.to_str().unwrap()];
     until_prints("", &words, "saved").await;
@@ -70,7 +72,8 @@ async fn each_tool_reaches_the_replicas_with_their_secret() {
 async fn without_the_right_secret_each_tool_gets_nothing_and_says_why() {
     let dir = TempDir::new();
     let (_servers, address) = start(&dir, 1).await;
-    let (wrong, backup) = ("f".repeat(32), dir.0.join("backup"));
+    let wrong = "f".repeat(32);
+    let backup = dir.0.join("backup");
     let of_operators: [&[&str]; 3] = [
         &["members", &address],
         &["members", &address, "--voters", "3"],
@@ -102,13 +105,15 @@ async fn without_the_right_secret_each_tool_gets_nothing_and_says_why() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn tools_reach_a_quorum_inside_an_http_port_and_the_shell_works_at_the_port_for_clients() {
-    let (dir, listener) = (TempDir::new(), TcpListener::bind("127.0.0.1:0").await.unwrap());
-    let (address, streams) = (listener.local_addr().unwrap().to_string(), Streams::over_http("/quorum"));
+    let dir = TempDir::new();
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = listener.local_addr().unwrap().to_string();
+    let streams = Streams::over_http("/quorum");
     tokio::spawn(
         axum::serve(listener, axum::Router::new().route_service("/quorum", streams.clone())).into_future(),
     );
-    let (builder, clients) =
-        (Server::builder(&dir.0).members(1, [(1, &address)]), format!("127.0.0.1:{}", free_ports::<1>()[0]));
+    let builder = Server::builder(&dir.0).members(1, [(1, &address)]);
+    let clients = format!("127.0.0.1:{}", free_ports::<1>()[0]);
     let _server = builder.secret(SECRET).streams(streams).clients(&clients).start().await.unwrap();
 
     let url = format!("http://{address}/quorum");

@@ -178,7 +178,8 @@ impl TestServer {
 
     /// Returns a copy of the configuration with which `restore` and `recover` wait for one second.
     pub(crate) fn with_short_sessions(&self) -> PathBuf {
-        let (text, copy) = (fs::read_to_string(&self.file).unwrap(), self.file.with_extension("short"));
+        let text = fs::read_to_string(&self.file).unwrap();
+        let copy = self.file.with_extension("short");
         fs::write(
             &copy,
             text.replace(&format!("maxSessionTimeout={SESSION_TIMEOUT}"), "maxSessionTimeout=1000"),

@@ -31,7 +31,8 @@ async fn holder_and_waiting_clients_are_shown_in_order() {
     server.run();
     server.mode().await;
     let address = format!("127.0.0.1:{}", server.client);
-    let (first, second) = (client(&address).await, client(&address).await);
+    let first = client(&address).await;
+    let second = client(&address).await;
     assert_eq!(
         run(&["lock", "/locks/build", "--server", &address]).await,
         "no client holds the lock /locks/build\n"
@@ -71,7 +72,8 @@ async fn all_readers_before_the_first_writer_are_shown_as_holders() {
     server.run();
     server.mode().await;
     let address = format!("127.0.0.1:{}", server.client);
-    let (first, second) = (client(&address).await, client(&address).await);
+    let first = client(&address).await;
+    let second = client(&address).await;
     let _ann = RwLock::new(&first, "/l").unwrap().named("ann").read().await.unwrap();
     let _bob = RwLock::new(&second, "/l").unwrap().named("bob").read().await.unwrap();
     for (node, name) in [("/l/a__rlock__", "cy"), ("/l/b-__WRIT__", "di"), ("/l/c-__READ__", "ed")] {

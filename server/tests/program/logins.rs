@@ -84,8 +84,8 @@ mod kerberos {
         for (principal, expected) in
             [("zookeeper/zk@A", "tickets\n"), ("*", "tickets, and the passwords of its users (2)")]
         {
-            let (dir, options) =
-                (TempDir::new(), format!("principal=\"{principal}\"; Old required user_ann=hunter2"));
+            let dir = TempDir::new();
+            let options = format!("principal=\"{principal}\"; Old required user_ann=hunter2");
             let report = verdict(&mut with_keys(&dir, &["A"], None, &options, with_super)).await.unwrap();
             assert!(report.contains(&format!("SASL accepts Kerberos {expected}")), "{report}");
         }
@@ -93,7 +93,8 @@ mod kerberos {
 
     #[tokio::test]
     async fn unknown_default_realm_is_refused_only_where_it_matters() {
-        let (in_a, none) = (Some("[libdefaults]\ndefault_realm = A"), Some(""));
+        let in_a = Some("[libdefaults]\ndefault_realm = A");
+        let none = Some("");
         let with_rule = &format!("{SHORT}security.auth_to_local=RULE:[1:$1@$0](.*@A)s/@.*//");
         for (realms, krb5, principal, settings, refusal) in [
             (&["A", "B"][..], in_a, "zookeeper/zk", SHORT, None),
@@ -107,7 +108,8 @@ mod kerberos {
             (&["B"], in_a, "zookeeper/zk", "", Some("Add the realm to the principal")),
             (&["B"], None, "zookeeper/zk@B", SHORT, Some("Make the file readable")),
         ] {
-            let (dir, options) = (TempDir::new(), format!("principal=\"{principal}\""));
+            let dir = TempDir::new();
+            let options = format!("principal=\"{principal}\"");
             let report = verdict(&mut with_keys(&dir, realms, krb5, &options, settings)).await.err();
             assert_eq!(report.is_some(), refusal.is_some(), "{realms:?}, {krb5:?}, {principal}: {report:?}");
             assert!(report.unwrap_or_default().contains(refusal.unwrap_or_default()));

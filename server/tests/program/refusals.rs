@@ -120,7 +120,8 @@ async fn standalone_server_without_its_data_starts_empty_only_on_request() {
     assert_eq!(client.create("/n", b"x").await, Some(0));
     server.kill().await;
     // Move the data away, to simulate a disk that is not mounted yet.
-    let (data, unmounted) = (server.data.join("quorate"), dir.0.join("unmounted"));
+    let data = server.data.join("quorate");
+    let unmounted = dir.0.join("unmounted");
     fs::rename(&data, &unmounted).unwrap();
     let (code, text) = run_refused_server(&server.file).await;
     assert_eq!(code, Some(3), "{text}");

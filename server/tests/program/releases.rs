@@ -81,7 +81,8 @@ async fn backup_is_restored_but_not_over_the_data_of_any_release() {
     let backups: Vec<_> = releases().into_iter().filter(|release| release.join("backup").exists()).collect();
     assert!(!backups.is_empty());
     for release in backups {
-        let (restore, backup) = (Path::new("restore"), release.join("backup"));
+        let restore = Path::new("restore");
+        let backup = release.join("backup");
         for other in releases() {
             let dir = TempDir::new();
             let (code, text) = run(&[restore, &standalone(&dir, &other, false).file, &backup]).await;

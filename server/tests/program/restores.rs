@@ -31,7 +31,8 @@ async fn start(server: &mut TestServer) -> i64 {
 /// Stops the server and gives it a new port. Returns when the clock has passed its `epoch`.
 async fn retire(server: &mut TestServer, epoch: i64) {
     server.terminate().await;
-    let ([port], old) = (free_ports(), server.first_quorum_port());
+    let [port] = free_ports();
+    let old = server.first_quorum_port();
     let text = fs::read_to_string(&server.file).unwrap();
     fs::write(&server.file, text.replace(&format!(":{old}:"), &format!(":{port}:"))).unwrap();
     let clock = || Timestamp::now().as_second() - YEAR_2026;
@@ -43,7 +44,8 @@ async fn retire(server: &mut TestServer, epoch: i64) {
 async fn each_restore_and_recovery_has_a_later_epoch_and_its_own_members() {
     let dir = TempDir::new();
     let mut server = TestServer::ensemble(&dir, &[""], "standaloneEnabled=false\n").remove(0);
-    let (backup, mut epochs) = (dir.0.join("backup"), vec![start(&mut server).await]);
+    let backup = dir.0.join("backup");
+    let mut epochs = vec![start(&mut server).await];
     let mut lists = Vec::new();
     // The second backup is one of a restored ensemble, and is restored three times.
     for round in 0..5 {

@@ -55,7 +55,8 @@ async fn until_count(server: &TestServer, message: &str, expected: usize) {
 
 /// Replaces a file atomically, and waits until the server has logged that it applies or rejects it. Returns whether it applies it.
 async fn replace(server: &TestServer, name: &str, text: &str) -> bool {
-    let (applied, kept) = (count(server, APPLIED), count(server, KEPT));
+    let applied = count(server, APPLIED);
+    let kept = count(server, KEPT);
     fs::write(server.data.join("new"), text).unwrap();
     fs::rename(server.data.join("new"), server.data.join(name)).unwrap();
     wait_until("the server notices the file", || async {
@@ -101,7 +102,9 @@ async fn assert_each_rejoins(servers: &mut [TestServer]) {
 /// These are the steps of "Rotate the CA" in `docs/operating/tls.md`.
 #[tokio::test]
 async fn ca_is_rotated_without_a_failed_write() {
-    let (dir, old, new) = (TempDir::new(), Authority::new(), Authority::new());
+    let dir = TempDir::new();
+    let old = Authority::new();
+    let new = Authority::new();
     let mut servers = start(&dir, &old, || key_store(&dir, &old)).await;
     without_failed_writes(&servers, async {
         for server in &servers {
@@ -120,7 +123,9 @@ async fn ca_is_rotated_without_a_failed_write() {
 
 #[tokio::test]
 async fn new_ca_alone_is_postponed_until_the_certificates_follow() {
-    let (dir, old, new) = (TempDir::new(), Authority::new(), Authority::new());
+    let dir = TempDir::new();
+    let old = Authority::new();
+    let new = Authority::new();
     let mut servers = start(&dir, &old, || key_store(&dir, &old)).await;
     without_failed_writes(&servers, async {
         for server in &servers {
@@ -137,7 +142,8 @@ async fn new_ca_alone_is_postponed_until_the_certificates_follow() {
 
 #[tokio::test]
 async fn sighup_applies_a_postponed_trust_store() {
-    let (dir, old) = (TempDir::new(), Authority::new());
+    let dir = TempDir::new();
+    let old = Authority::new();
     let servers = start(&dir, &old, || key_store(&dir, &old)).await;
     assert!(!replace(&servers[0], "ca.pem", &Authority::new().0.pem()).await);
     servers[0].signal(Signal::HUP);
@@ -148,7 +154,8 @@ async fn sighup_applies_a_postponed_trust_store() {
 /// The other servers may trust a CA that this one does not, so such a certificate must still be applied.
 #[tokio::test]
 async fn certificate_of_an_unknown_ca_is_applied_with_a_warning() {
-    let (dir, old) = (TempDir::new(), Authority::new());
+    let dir = TempDir::new();
+    let old = Authority::new();
     let servers = start(&dir, &old, || key_store(&dir, &old)).await;
     assert!(replace(&servers[0], "peer.pem", &key_store(&dir, &Authority::new())).await);
     assert_eq!(count(&servers[0], UNTRUSTED), 1);
@@ -156,11 +163,14 @@ async fn certificate_of_an_unknown_ca_is_applied_with_a_warning() {
 
 #[tokio::test]
 async fn incomplete_files_change_nothing_and_are_reported_once() {
-    let (dir, root) = (TempDir::new(), Authority::new());
+    let dir = TempDir::new();
+    let root = Authority::new();
     let issuer = intermediate_of(&root);
     let complete = || key_store(&dir, &issuer) + &issuer.0.pem();
     let mut servers = start(&dir, &root, complete).await;
-    let (renewed, other, ca) = (complete(), complete(), root.0.pem());
+    let renewed = complete();
+    let other = complete();
+    let ca = root.0.pem();
     let chain_start = |store: &str| store.find("-----BEGIN CERTIFICATE").unwrap();
     let mismatched = other[..chain_start(&other)].to_owned() + &renewed[chain_start(&renewed)..];
     let files = [

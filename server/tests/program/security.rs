@@ -12,10 +12,12 @@ use super::harness::{TempDir, TestServer, free_ports, get, run, wait_until};
 
 /// Runs a command of the shell, which logs in as `ann`.
 async fn as_ann(server: &TestServer, password: &str, command: &[&str]) -> (Option<i32>, String) {
-    let (jaas, properties) = (server.data.join("client.jaas"), server.data.join("client.properties"));
+    let jaas = server.data.join("client.jaas");
+    let properties = server.data.join("client.properties");
     fs::write(&jaas, format!("Client {{ Module required username=ann password=\"{password}\"; }};")).unwrap();
     fs::write(&properties, format!("java.security.auth.login.config={}", jaas.display())).unwrap();
-    let (address, timeout) = (format!("127.0.0.1:{}", server.client), SESSION_TIMEOUT.to_string());
+    let address = format!("127.0.0.1:{}", server.client);
+    let timeout = SESSION_TIMEOUT.to_string();
     let options = [
         "shell",
         "-server",
@@ -59,7 +61,8 @@ async fn only_clients_that_log_in_are_served_and_their_changes_are_audited() {
 
 #[tokio::test]
 async fn admin_server_needs_a_log_in_but_its_own_commands_and_the_probes_do_not() {
-    let (dir, [probes]) = (TempDir::new(), free_ports());
+    let dir = TempDir::new();
+    let [probes] = free_ports();
     let mut server = TestServer::standalone(&dir, &format!("admin.users={}\n", digest_identity("ann:pw").id));
     server.add(&format!(
         "metricsProvider.className=a.PrometheusMetricsProvider\nmetricsProvider.httpPort={probes}\n"

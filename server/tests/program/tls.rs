@@ -78,7 +78,8 @@ async fn servers_authenticate_each_other_by_certificates() {
 
     // Each server in turn gets a certificate from a new authority. Then a restarted server can join with its new
     // certificate.
-    let (old, authority) = (authority, Authority::new());
+    let old = authority;
+    let authority = Authority::new();
     fs::write(&ca, old.0.pem() + &authority.0.pem()).unwrap();
     for (server, number) in servers.iter().zip(1..) {
         let name = TlsConfig::server_name(ClusterId::new(7), ServerId::new(number));
@@ -110,7 +111,8 @@ async fn servers_authenticate_each_other_by_certificates() {
 #[cfg(target_os = "linux")]
 #[tokio::test]
 async fn server_with_a_certificate_for_its_own_host_is_admitted_by_join() {
-    let (dir, authority) = (TempDir::new(), Authority::new());
+    let dir = TempDir::new();
+    let authority = Authority::new();
     let ca = authority.write(&dir.0);
     let mut servers = TestServer::ensemble(&dir, &["", ""], "sslQuorum=true\nstandaloneEnabled=false\n");
     let text = fs::read_to_string(&servers[0].file).unwrap();
@@ -142,8 +144,9 @@ async fn clients_use_tls_and_renewed_certificates_are_read_again() {
     let dir = TempDir::new();
     let [secure_port] = free_ports();
     let authority = Authority::new();
-    let (ca, server_pem, client_pem) =
-        (authority.write(&dir.0), dir.0.join("server.pem"), dir.0.join("own.pem"));
+    let ca = authority.write(&dir.0);
+    let server_pem = dir.0.join("server.pem");
+    let client_pem = dir.0.join("own.pem");
     let first_certificate = authority.issue("localhost", &server_pem);
     authority.issue("ann", &client_pem);
     let extra_config = format!(
@@ -195,7 +198,9 @@ pub(crate) fn add_stores(server: &TestServer) {
 
 #[tokio::test]
 async fn server_of_a_removed_authority_is_cut_off() {
-    let (dir, old, new) = (TempDir::new(), Authority::new(), Authority::new());
+    let dir = TempDir::new();
+    let old = Authority::new();
+    let new = Authority::new();
     let mut servers =
         TestServer::ensemble(&dir, &["", ":observer"], "sslQuorum=true\nstandaloneEnabled=false\n");
     for (server, authority) in servers.iter_mut().zip([&new, &old]) {
@@ -216,15 +221,18 @@ async fn server_of_a_removed_authority_is_cut_off() {
 
 #[tokio::test]
 async fn common_name_counts_only_below_authorities_without_name_constraints() {
-    let (dir, root) = (TempDir::new(), Authority::new());
+    let dir = TempDir::new();
+    let root = Authority::new();
     let limited = root.limited_to("team.test");
     let server = TestServer::ensemble(&dir, &[""], "sslQuorum=true\nstandaloneEnabled=false\n").remove(0);
     add_stores(&server);
-    let (none, link) = (String::new(), limited.0.pem());
+    let none = String::new();
+    let link = limited.0.pem();
     for (issuer, chain, trusted, is_valid) in
         [(&root, &none, &root, true), (&limited, &link, &root, false), (&limited, &none, &limited, false)]
     {
-        let (mut params, key) = (CertificateParams::default(), KeyPair::generate().unwrap());
+        let mut params = CertificateParams::default();
+        let key = KeyPair::generate().unwrap();
         params.distinguished_name.push(DnType::CommonName, "127.0.0.1");
         let own = params.signed_by(&key, &issuer.0).unwrap().pem();
         fs::write(server.data.join("peer.pem"), key.serialize_pem() + &own + chain).unwrap();
@@ -236,11 +244,13 @@ async fn common_name_counts_only_below_authorities_without_name_constraints() {
 
 #[tokio::test]
 async fn metric_shows_the_expiry_of_an_intermediate_authority() {
-    let (dir, root, [port]) = (TempDir::new(), Authority::new(), free_ports());
+    let dir = TempDir::new();
+    let root = Authority::new();
+    let [port] = free_ports();
     let mut params = CertificateParams::default();
     params.distinguished_name.push(DnType::CommonName, "middle");
-    (params.is_ca, params.not_after) =
-        (IsCa::Ca(BasicConstraints::Unconstrained), rcgen::date_time_ymd(2100, 1, 1));
+    params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    params.not_after = rcgen::date_time_ymd(2100, 1, 1);
     let middle =
         Authority(CertifiedIssuer::signed_by(params, KeyPair::generate().unwrap(), &root.0).unwrap());
     let own = dir.0.join("own.pem");
@@ -286,8 +296,10 @@ async fn java_security_file_stops_the_start_only_if_it_disables_algorithms() {
         (Some("#jdk.tls.disabledAlgorithms=TLSv1.2\nnetworkaddress.cache.ttl=5\n"), true),
         (None, true),
     ] {
-        let (dir, authority) = (TempDir::new(), Authority::new());
-        let (ca, own) = (authority.write(&dir.0), dir.0.join("own.pem"));
+        let dir = TempDir::new();
+        let authority = Authority::new();
+        let ca = authority.write(&dir.0);
+        let own = dir.0.join("own.pem");
         authority.issue("localhost", &own);
         let stores =
             format!("ssl.keyStore.location={}\nssl.trustStore.location={}", own.display(), ca.display());

@@ -110,7 +110,8 @@ async fn up_ends_with_the_reason_if_a_server_fails() {
     let dir = TempDir::new();
     let (port, admin) = consecutive_free_ports();
     let _taken = std::net::TcpListener::bind(("127.0.0.1", port + 1)).unwrap();
-    let (port, admin) = (port.to_string(), admin.to_string());
+    let port = port.to_string();
+    let admin = admin.to_string();
     let output = Command::new(PROGRAM)
         .args(["up", "--port", &port, "--admin-port", &admin, "--dir"])
         .arg(&dir.0)

@@ -31,8 +31,8 @@ impl<const VERSION: u16> Machine for Build<VERSION> {
 }
 
 async fn http_port() -> (String, Streams) {
-    let (listener, streams) =
-        (TcpListener::bind("127.0.0.1:0").await.unwrap(), Streams::over_http("/quorum"));
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let streams = Streams::over_http("/quorum");
     let address = listener.local_addr().unwrap().to_string();
     tokio::spawn(
         axum::serve(listener, axum::Router::new().route_service("/quorum", streams.clone())).into_future(),
@@ -62,13 +62,15 @@ async fn until_exits(words: [&str; 3], code: i32, text: &str) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn held_machine_is_upgraded_only_once_all_servers_run_its_version() {
-    let (dir, ports) = (TempDir::new(), [http_port().await, http_port().await]);
+    let dir = TempDir::new();
+    let ports = [http_port().await, http_port().await];
     let builder = |id: usize| {
         let members = (1..).zip(ports.iter().map(|(address, _)| address));
         let builder = Server::builder(dir.0.join(id.to_string())).members(id as u64, members).observers([2]);
         builder.secret(SECRET).streams(ports[id - 1].1.clone())
     };
-    let (new, old) = (start::<2>(builder(1)).await, start::<1>(builder(2)).await);
+    let new = start::<2>(builder(1)).await;
+    let old = start::<1>(builder(2)).await;
     let client = new.client().unwrap();
     let in_effect = async || client.machine::<Build<2>>("points").send(()).await.unwrap();
     assert_eq!(in_effect().await, 1);

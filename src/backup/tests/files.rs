@@ -11,7 +11,8 @@ use crate::storage::MemoryStorage;
 
 /// Returns the bytes of a small backup.
 fn small_backup() -> Vec<u8> {
-    let (dir, servers) = (TempDir::new(), Servers::new());
+    let dir = TempDir::new();
+    let servers = Servers::new();
     let node = servers.start(1, &[1], MemoryStorage::new());
     let client = servers.client(&node);
     block_on(async {
@@ -24,7 +25,8 @@ fn small_backup() -> Vec<u8> {
 
 #[test]
 fn truncated_damaged_and_foreign_files_are_refused_and_nothing_is_changed() {
-    let (dir, whole) = (TempDir::new(), small_backup());
+    let dir = TempDir::new();
+    let whole = small_backup();
     let refuse = |bytes: &[u8]| {
         fs::write(dir.path("backup"), bytes).unwrap();
         let error = restore(dir.path("backup"), dir.files("1"), &options(1)).unwrap_err();
@@ -78,7 +80,8 @@ fn directory_with_data_is_refused_and_not_changed() {
 
 #[test]
 fn file_appears_when_it_is_complete_and_only_its_owner_can_read_it() {
-    let (dir, whole) = (TempDir::new(), small_backup());
+    let dir = TempDir::new();
+    let whole = small_backup();
     let path = dir.path("backup");
     fs::write(&path, "the backup of yesterday").unwrap();
     let mut file = BackupFile::create(&path).unwrap();
@@ -104,7 +107,8 @@ fn file_appears_when_it_is_complete_and_only_its_owner_can_read_it() {
 
 #[test]
 fn overlapping_backups_to_one_file_never_replace_it_by_an_incomplete_one() {
-    let (dir, whole) = (TempDir::new(), small_backup());
+    let dir = TempDir::new();
+    let whole = small_backup();
     let path = dir.path("backup");
     fs::write(&path, "the backup of yesterday").unwrap();
     let mut first = BackupFile::create(&path).unwrap();
@@ -127,7 +131,8 @@ fn missing_directory_is_not_created() {
 
 #[test]
 fn backup_is_replaced_only_by_one_with_all_its_history() {
-    let (dir, servers) = (TempDir::new(), Servers::new());
+    let dir = TempDir::new();
+    let servers = Servers::new();
     FileStorage::format(dir.path("1"), &options(1)).unwrap();
     fs::create_dir(dir.path("backups")).unwrap();
     let starts = std::cell::Cell::new(0);
@@ -135,7 +140,8 @@ fn backup_is_replaced_only_by_one_with_all_its_history() {
     let run = |data: &str, writes: usize| {
         starts.set(starts.get() + 1);
         let node = servers.start_with(1, &[1], open(dir.path(data), 1), |config| {
-            (config.peer.limits.snapshot_every, config.peer.seed) = (20, [starts.get(); 32]);
+            config.peer.limits.snapshot_every = 20;
+            config.peer.seed = [starts.get(); 32];
         });
         block_on(async {
             let client = servers.client(&node);
@@ -175,7 +181,8 @@ fn file_that_is_not_regular_is_not_replaced() {
 #[test]
 #[expect(clippy::disallowed_methods, reason = "only the least duration is checked")]
 fn restore_and_recovery_outlast_the_old_sessions() {
-    let (dir, wait) = (TempDir::new(), Duration::from_millis(500));
+    let dir = TempDir::new();
+    let wait = Duration::from_millis(500);
     assert_eq!(FoundingOptions::default().session_max, Duration::from_secs(60));
     let founding = FoundingOptions::default().session_max(wait);
     fs::write(dir.path("backup"), small_backup()).unwrap();

@@ -9,7 +9,9 @@ use crate::types::VoterList;
 
 #[test]
 fn one_of_three_servers_continues_with_everything_and_refuses_the_old_members() {
-    let (dir, servers, all) = (TempDir::new(), Servers::new(), [1, 2, 3]);
+    let dir = TempDir::new();
+    let servers = Servers::new();
+    let all = [1, 2, 3];
     FileStorage::format(dir.path("1"), &options(1)).unwrap();
     let first = servers.start(1, &all, open(dir.path("1"), 1));
     let lost = [MemoryStorage::new(), MemoryStorage::new()];
@@ -60,7 +62,9 @@ fn one_of_three_servers_continues_with_everything_and_refuses_the_old_members() 
 
 #[test]
 fn record_of_acknowledgements_is_on_disk_after_a_stop_and_ignored_if_damaged() {
-    let (dir, servers, all) = (TempDir::new(), Servers::new(), [1, 2]);
+    let dir = TempDir::new();
+    let servers = Servers::new();
+    let all = [1, 2];
     FileStorage::format(dir.path("1"), &options(1)).unwrap();
     let nodes =
         [servers.start(1, &all, open(dir.path("1"), 1)), servers.start(2, &all, MemoryStorage::new())];
@@ -83,7 +87,8 @@ fn record_of_acknowledgements_is_on_disk_after_a_stop_and_ignored_if_damaged() {
 
 #[test]
 fn damaged_directory_is_recovered_up_to_the_damage_and_not_changed() {
-    let (dir, servers) = (TempDir::new(), Servers::new());
+    let dir = TempDir::new();
+    let servers = Servers::new();
     FileStorage::format(dir.path("1"), &options(1)).unwrap();
     let node = servers.start(1, &[1], open(dir.path("1"), 1));
     let client = servers.client(&node);
@@ -119,7 +124,8 @@ fn damaged_directory_is_recovered_up_to_the_damage_and_not_changed() {
 
 #[test]
 fn snapshot_is_recovered_if_the_log_is_lost() {
-    let (dir, servers) = (TempDir::new(), Servers::new());
+    let dir = TempDir::new();
+    let servers = Servers::new();
     FileStorage::format(dir.path("1"), &options(1)).unwrap();
     let node = servers.start_with(1, &[1], open(dir.path("1"), 1), |config| {
         config.peer.limits.snapshot_every = 5;

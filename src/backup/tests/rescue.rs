@@ -34,7 +34,8 @@ fn restored_nodes(dir: &TempDir, servers: &Servers) -> [bool; 3] {
 
 #[test]
 fn stopped_server_is_rescued_without_its_ids_and_left_unchanged() {
-    let (dir, servers) = (TempDir::new(), Servers::new());
+    let dir = TempDir::new();
+    let servers = Servers::new();
     let (node, [.., last]) = write_nodes(&dir, &servers);
     block_on(node.stop());
     fs::remove_file(dir.path("old/lock")).unwrap();
@@ -49,7 +50,8 @@ fn stopped_server_is_rescued_without_its_ids_and_left_unchanged() {
 /// File permissions do not restrict root. So this checks how the files are opened, and `tests/system/test_volumes.py` uses a real mount.
 #[test]
 fn view_for_a_rescue_opens_no_file_for_writing_and_respects_the_lock() {
-    let (dir, servers) = (TempDir::new(), Servers::new());
+    let dir = TempDir::new();
+    let servers = Servers::new();
     let (node, _) = write_nodes(&dir, &servers);
     let view = dir.files("old").read_only_view().unwrap();
     assert_eq!(view.lock("lock").err().unwrap().kind(), io::ErrorKind::WouldBlock);
@@ -59,7 +61,8 @@ fn view_for_a_rescue_opens_no_file_for_writing_and_respects_the_lock() {
 
 #[test]
 fn server_that_lost_its_control_file_is_rescued_and_the_damage_is_reported() {
-    let (dir, servers) = (TempDir::new(), Servers::new());
+    let dir = TempDir::new();
+    let servers = Servers::new();
     block_on(write_nodes(&dir, &servers).0.stop());
     fs::remove_file(dir.path("old/control")).unwrap();
     let rescued = block_on(rescue(dir.path("old"), dir.path("backup"))).unwrap();
@@ -124,7 +127,8 @@ impl FileSystem for Growing {
 
 #[test]
 fn directory_that_gains_a_file_meanwhile_is_read_again() {
-    let (dir, servers) = (TempDir::new(), Servers::new());
+    let dir = TempDir::new();
+    let servers = Servers::new();
     let (node, [.., last]) = write_nodes(&dir, &servers);
     block_on(node.stop());
     let files: Arc<dyn FileSystem> = Arc::new(Growing { real: dir.files("old"), opened: AtomicU32::new(0) });

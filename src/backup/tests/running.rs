@@ -11,7 +11,8 @@ use crate::types::Epoch;
 
 #[test]
 fn restored_ensemble_has_the_state_and_none_of_the_old_sessions() {
-    let (dir, servers) = (TempDir::new(), Servers::new());
+    let dir = TempDir::new();
+    let servers = Servers::new();
     let old = servers.start(1, &[1], MemoryStorage::new());
     let connector = old.connector();
     let [client, witness] = [(); 2].map(|()| {
@@ -48,7 +49,8 @@ fn restored_ensemble_has_the_state_and_none_of_the_old_sessions() {
 
 #[test]
 fn other_servers_get_the_restored_data_and_then_vote() {
-    let (dir, servers) = (TempDir::new(), Servers::new());
+    let dir = TempDir::new();
+    let servers = Servers::new();
     let old = servers.start(1, &[1], MemoryStorage::new());
     let client = servers.client(&old);
     block_on(async {
@@ -75,7 +77,9 @@ fn other_servers_get_the_restored_data_and_then_vote() {
 
 #[test]
 fn restores_of_one_backup_form_one_ensemble_that_starts_at_the_lowest_epoch() {
-    let (dir, servers, all) = (TempDir::new(), Servers::new(), [1, 2, 3]);
+    let dir = TempDir::new();
+    let servers = Servers::new();
+    let all = [1, 2, 3];
     let old = servers.start(1, &[1], MemoryStorage::new());
     block_on(async {
         servers.client(&old).create("/a", "x").await.unwrap();
@@ -105,7 +109,8 @@ fn restores_of_one_backup_form_one_ensemble_that_starts_at_the_lowest_epoch() {
 
 #[test]
 fn slow_backup_is_complete_although_the_server_purges_its_log() {
-    let (dir, servers) = (TempDir::new(), Servers::new());
+    let dir = TempDir::new();
+    let servers = Servers::new();
     FileStorage::format(dir.path("1"), &options(1)).unwrap();
     let node = servers.start_with(1, &[1], open(dir.path("1"), 1), |config| {
         config.peer.limits.snapshot_every = 20;
@@ -123,7 +128,8 @@ fn slow_backup_is_complete_although_the_server_purges_its_log() {
         };
         saved(60).await;
         let mut backup = node.backup().await.unwrap();
-        let (facts, status) = (backup.facts().clone(), node.status().await.unwrap());
+        let facts = backup.facts().clone();
+        let status = node.status().await.unwrap();
         let mut file = BackupFile::create(dir.path("backup")).unwrap();
         file.write(&backup.next().await.unwrap().unwrap()).unwrap();
         saved(200).await;

@@ -198,7 +198,8 @@ impl ClientSession {
 /// Returns the request that registers a persistent watch. A new watch is resumed too, because the server reports changes
 /// of permissions only to clients that resume watches.
 pub(super) fn watch_request(subscription: &Subscription, start: WatchStart) -> WatchRequest {
-    let (path, mode) = (subscription.path.clone(), subscription.mode);
+    let path = subscription.path.clone();
+    let mode = subscription.mode;
     match start {
         WatchStart::Now => WatchRequest::Resume { path, mode, since: Zxid::MAX },
         WatchStart::After(since) => WatchRequest::Resume { path, mode, since },

@@ -141,7 +141,9 @@ mod tests {
 
     fn waits(requests: &str) -> bool {
         let (read, write) = requests.split_once(", ").unwrap();
-        let (read, write, mut open) = (request(read), request(write), OpenReads::default());
+        let read = request(read);
+        let write = request(write);
+        let mut open = OpenReads::default();
         for tag in [1, 2] {
             Part::each_read(&read, &mut |part| open.sent(tag, part));
         }

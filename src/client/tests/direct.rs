@@ -47,7 +47,8 @@ struct Reader {
 impl Reader {
     fn new(world: World) -> Self {
         let server = Arc::new(Recording(world.slots[0].clone(), Mutex::default()));
-        let (servers, clock) = ([server.clone() as Arc<dyn Connector>], Arc::new(world.clock.clone()));
+        let servers = [server.clone() as Arc<dyn Connector>];
+        let clock = Arc::new(world.clock.clone());
         let (client, driver) = Client::new(servers, clock, ClientOptions::new([1; 32])).unwrap();
         let mut reader = Self { world, server, client, driver };
         reader.finish(reader.client.create("/a", "first")).unwrap();
@@ -163,7 +164,8 @@ fn new_data_is_not_read_before_a_resumed_watch_reports_its_loss() {
     reader.world.start(0);
     reader.set_elsewhere("second");
     reader.set_elsewhere("third");
-    let (client, clock) = (reader.client.clone(), reader.world.clock.clone());
+    let client = reader.client.clone();
+    let clock = reader.world.clock.clone();
     let get =
         Request::Read { read: Read::Get { path: "/a".into() }, level: ReadLevel::Session, watch: false };
     let item = reader.finish(std::future::poll_fn(|context| {
@@ -300,7 +302,8 @@ fn thread_reads_directly_while_another_one_does() {
     let machine = reader.client.machine::<Interrupted>("machine");
     reader.finish(machine.query(())).unwrap();
     reader.finish(reader.client.sync()).unwrap();
-    let (other, (sender, answers)) = (machine.clone(), mpsc::channel());
+    let other = machine.clone();
+    let (sender, answers) = mpsc::channel();
     DURING_QUERY.set(Some(Box::new(move || {
         sender.send(thread::spawn(move || at_once(other.query(()))).join().unwrap()).unwrap();
     })));

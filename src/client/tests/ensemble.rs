@@ -410,7 +410,8 @@ pub(super) fn watches_miss_no_event_when_their_server_crashes() {
     let watcher = world.client(away, 16);
     let writer = world.client(leader, 16);
     let (mut persistent, one_shot) = {
-        let (watcher, writer) = (watcher.clone(), writer.clone());
+        let watcher = watcher.clone();
+        let writer = writer.clone();
         world.run(async move {
             writer.create("/w", "").await.unwrap();
             let persistent = watcher.watch("/w").recursive().await.unwrap();
@@ -450,7 +451,8 @@ pub(super) fn sessions_end_by_close_or_by_local_expiry() {
     let owner = world.client(0, 16);
     let silent = world.client_with(1, ClientOptions { expire_locally: true, ..ClientOptions::new([9; 32]) });
     let reader = world.client(2, 16);
-    let (closed, silent_owner) = (owner.clone(), silent.clone());
+    let closed = owner.clone();
+    let silent_owner = silent.clone();
     world.run(async move {
         closed.create("/closed", "").ephemeral().await.unwrap();
         silent_owner.create("/silent", "").ephemeral().await.unwrap();

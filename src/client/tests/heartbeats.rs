@@ -30,7 +30,8 @@ fn an_idle_client_sends_a_heartbeat_every_third_of_the_timeout() {
 fn connected_while_reading(answered: usize) -> Duration {
     let mut world = World::new();
     let mut link = world.attach();
-    let (mut connected, mut heartbeats) = (Duration::ZERO, Vec::new());
+    let mut connected = Duration::ZERO;
+    let mut heartbeats = Vec::new();
     while world.client.state() == SessionState::Connected {
         let read = world.issue(world.client.get("/a"));
         for (tag, request) in link.requests() {

@@ -124,7 +124,8 @@ impl Model {
                 }
             }
             Step::Heartbeat => {
-                let (client, tag) = (ClientId::new(1), self.session.heartbeat(Time::ZERO));
+                let client = ClientId::new(1);
+                let tag = self.session.heartbeat(Time::ZERO);
                 let reply = Reply { client, tag, zxid: zxid(self.position), result: Ok(Answer::Done) };
                 assert_eq!(self.session.reply(reply, |_, _| {}), DriverAction::Continue);
             }

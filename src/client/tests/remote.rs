@@ -57,8 +57,8 @@ impl RemoteServers {
         clock: Arc<dyn Clock>,
         options: ClientOptions,
     ) -> Servers {
-        let (addresses, tasks) =
-            ((0..slots.len()).map(|index| index.to_string()).collect(), self.tasks.clone());
+        let addresses = (0..slots.len()).map(|index| index.to_string()).collect();
+        let tasks = self.tasks.clone();
         // Sending fails only at the end of the test.
         let spawn: Spawn = Arc::new(move |task| drop(tasks.unbounded_send(task)));
         let network = Arc::new(Pipes { slots, spawn: Arc::clone(&spawn) });

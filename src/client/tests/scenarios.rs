@@ -23,7 +23,8 @@ pub(super) fn scn_46_a_leader_whose_disk_fails_stops_at_once_and_another_takes_o
     let writer = client.clone();
     world.run(async move { writer.create("/n", "0").await }).unwrap();
     world.stores[leader].broken.store(true, Ordering::Relaxed);
-    let (writer, clock) = (client.clone(), world.clock.clone());
+    let writer = client.clone();
+    let clock = world.clock.clone();
     let took = world.run(async move {
         let since = clock.now().time;
         writer.set("/n", "1").await.unwrap();
@@ -48,7 +49,8 @@ pub(super) fn scn_57_a_megabyte_of_watches_moves_to_another_server() {
     let leader = world.leader();
     let client = world.client((leader + 1) % 3, 256);
     let parent = format!("/{}", "w".repeat(500));
-    let (watcher, below) = (client.clone(), parent.clone());
+    let watcher = client.clone();
+    let below = parent.clone();
     let watches = world.run(async move {
         watcher.create(below.as_str(), "").await.unwrap();
         let watch = |number| watcher.exists(format!("{below}/{}-{number}", "x".repeat(500))).watch();
@@ -112,8 +114,10 @@ pub(super) fn client_with_a_large_window_respects_the_servers_limit() {
 pub(super) fn scn_63_watch_never_repeats_or_silently_loses_an_event() {
     let mut world = World::new(3);
     let leader = world.leader();
-    let (watcher, writer) = (world.client((leader + 1) % 3, 16), world.client(leader, 16));
-    let (first, creator) = (watcher.clone(), writer.clone());
+    let watcher = world.client((leader + 1) % 3, 16);
+    let writer = world.client(leader, 16);
+    let first = watcher.clone();
+    let creator = writer.clone();
     let mut stream = world.run(async move {
         creator.create("/w", "").await.unwrap();
         first.watch("/w").recursive().await.unwrap()
@@ -166,8 +170,10 @@ pub(super) fn watch_reports_both_of_two_equal_events_that_it_missed() {
     let mut world = World::new(3);
     let leader = world.leader();
     let away = (leader + 1) % 3;
-    let (watcher, writer) = (world.client(away, 16), world.client(leader, 16));
-    let (first, creator) = (watcher.clone(), writer.clone());
+    let watcher = world.client(away, 16);
+    let writer = world.client(leader, 16);
+    let first = watcher.clone();
+    let creator = writer.clone();
     let mut stream = world.run(async move {
         creator.create("/w", "").await.unwrap();
         first.watch("/w").await.unwrap()
@@ -186,7 +192,8 @@ pub(super) fn watch_reports_both_of_two_equal_events_that_it_missed() {
         }
         events
     });
-    let (children, data) = (WatchEventKind::ChildrenChanged, WatchEventKind::DataChanged);
+    let children = WatchEventKind::ChildrenChanged;
+    let data = WatchEventKind::DataChanged;
     assert_eq!(events, [children, children, data]);
 }
 
@@ -250,7 +257,8 @@ fn write_behind_a_large_multi_is_not_throttled() {
     world.run(async move {
         // The servers keep more than a megabyte for the answer to this multi.
         let prefix = format!("/{}", "n".repeat(400));
-        let (acl, mode) = (Acl::open(), CreateMode { sequential: true, ..CreateMode::PERSISTENT });
+        let acl = Acl::open();
+        let mode = CreateMode { sequential: true, ..CreateMode::PERSISTENT };
         let multi = Write::Multi(vec![Write::Create { path: prefix.into(), data: None, acl, mode }; 2_500]);
         let (large, small) =
             futures::join!(client.write(multi).into_future(), client.set("/", "x").into_future());

@@ -157,7 +157,8 @@ fn dropped_one_shot_watch_is_removed_at_the_server() {
     assert_eq!(watch_requests(&mut link)[0].1, remove("/a"));
 
     // Two watches share one registration.
-    let (one, other) = (watch(&mut world, &mut link, "/b"), watch(&mut world, &mut link, "/b"));
+    let one = watch(&mut world, &mut link, "/b");
+    let other = watch(&mut world, &mut link, "/b");
     drop(one);
     world.run();
     assert!(link.requests().is_empty());

@@ -380,7 +380,8 @@ impl Network {
 
     /// Returns whether `server` follows `leader`, and joined it during its current leadership rather than an earlier one.
     fn follows(&self, server: ServerId, leader: ServerId) -> bool {
-        let (follower, leading) = (&self.servers[&server], &self.servers[&leader]);
+        let follower = &self.servers[&server];
+        let leading = &self.servers[&leader];
         let knows = follower.election.as_ref().and_then(Election::leader) == Some(leader);
         knows
             && follower.joined == leading.role

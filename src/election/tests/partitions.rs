@@ -128,7 +128,8 @@ fn server_that_cannot_receive_deposes_nobody() {
     net.run(3 * GIVE_UP);
     assert_eq!(net.state(5), Looking, "a leader without followers steps down");
     assert_eq!(net.state(4), Leading);
-    let (vote, started) = (net.election(4).vote(), net.started());
+    let vote = net.election(4).vote();
+    let started = net.started();
     net.run(LONG);
     assert_eq!(net.election(4).vote(), vote);
     assert_eq!(net.started(), started);
@@ -141,7 +142,8 @@ fn server_that_cannot_send_deposes_nobody() {
     (1..=4).for_each(|server| net.cut_one_way(5, server));
     net.run(3 * GIVE_UP);
     assert_eq!(net.state(4), Leading);
-    let (vote, started) = (net.election(4).vote(), net.started());
+    let vote = net.election(4).vote();
+    let started = net.started();
     net.run(LONG);
     assert_eq!(net.election(4).vote(), vote);
     assert_eq!(
@@ -215,7 +217,8 @@ fn scn_38_server_with_one_way_links_causes_at_most_one_election() {
         let new_elections = net.started() - started;
         assert_eq!(new_elections, if one == 5 { 5 } else { 1 }, "{one} blind: {is_blind}");
 
-        let (vote, started) = (net.election(leader).vote(), net.started());
+        let vote = net.election(leader).vote();
+        let started = net.started();
         net.run(LONG);
         assert_eq!(
             (net.election(leader).vote(), net.started()),

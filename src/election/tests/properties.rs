@@ -32,7 +32,8 @@ fn chaos(seed: u64) -> Network {
     }
     let pick = |rng: &mut SeededRng| servers[rng.below(servers.len() as u64) as usize];
     for _ in 0..60 {
-        let (one, other) = (pick(&mut rng), pick(&mut rng));
+        let one = pick(&mut rng);
+        let other = pick(&mut rng);
         match rng.below(9) {
             0 | 1 if one != other => net.cut_one_way(one, other),
             2 if one != other => net.cut(one, other),

@@ -486,7 +486,8 @@ fn silent_candidate_loses_the_vote() {
 #[test]
 fn candidate_without_a_quorum_gives_way_after_its_grace_period() {
     let mut election = looking(3);
-    let (lonely, hub) = (vote(1, 5, 5), vote(1, 5, 4));
+    let lonely = vote(1, 5, 5);
+    let hub = vote(1, 5, 4);
     receive(&mut election, NOW, 5, candidate(lonely));
     receive(&mut election, NOW, 4, Notification { reaches_quorum: true, ..candidate(hub) });
     assert_eq!(election.vote(), Some(lonely));
@@ -626,7 +627,8 @@ fn pause_does_not_end_in_the_middle_of_an_election_that_the_others_have_just_beg
     };
     let in_round = |round| Notification { round, reaches_quorum: true, ..candidate(vote(1, 5, 2)) };
     election.handle_notification(NOW, sid(2), in_round(1));
-    let (end, began) = (NOW + 3 * MIN, NOW + 5 * MIN / 2);
+    let end = NOW + 3 * MIN;
+    let began = NOW + 5 * MIN / 2;
     election.handle_notification(began, sid(2), in_round(2));
     assert!(!stands_at(&mut election, end));
     election.handle_notification(end + MIN / 4, sid(2), in_round(3));

@@ -51,7 +51,9 @@ pub(super) fn convert(bytes: &[u8]) -> Result<Option<Vec<u8>>, String> {
     if *IS_PRECISE || !bytes.contains(&b'$') {
         return Ok(None);
     }
-    let (mut rest, mut converted, mut copied) = (body(bytes), Vec::new(), 0);
+    let mut rest = body(bytes);
+    let mut converted = Vec::new();
+    let mut copied = 0;
     loop {
         let start = bytes.len() - rest.len();
         let Some(token) = tokens::next(&mut rest) else { break };
@@ -63,7 +65,8 @@ pub(super) fn convert(bytes: &[u8]) -> Result<Option<Vec<u8>>, String> {
         })?;
         converted.extend(bytes.get(copied..start).unwrap_or_default());
         converted.extend(plain(&number).unwrap_or_default());
-        (rest, copied) = (after, bytes.len() - after.len());
+        rest = after;
+        copied = bytes.len() - after.len();
     }
     Ok((copied > 0).then(|| [&converted, bytes.get(copied..).unwrap_or_default()].concat()))
 }

@@ -200,7 +200,8 @@ impl<'de> de::MapAccess<'de> for Items<'_, 'de> {
     type Error = Invalid;
 
     fn next_key_seed<K: DeserializeSeed<'de>>(&mut self, seed: K) -> Result<Option<K::Value>, Invalid> {
-        (self.key, self.decoder.is_key) = (self.decoder.peek(), self.left > 0);
+        self.key = self.decoder.peek();
+        self.decoder.is_key = self.left > 0;
         de::SeqAccess::next_element_seed(self, seed)
     }
 

@@ -141,9 +141,11 @@ fn hash(bytes: impl AsRef<[u8]>) -> u64 {
 
 /// Returns a number for the name of a kind of value.
 const fn kind(name: &str) -> u64 {
-    let (mut rest, mut number) = (name.as_bytes(), 0);
+    let mut rest = name.as_bytes();
+    let mut number = 0;
     while let [first, others @ ..] = rest {
-        (rest, number) = (others, mix(number, *first as u64));
+        rest = others;
+        number = mix(number, *first as u64);
     }
     number
 }
@@ -388,7 +390,8 @@ impl Collection<'_> {
         {
             return number.serialize(&mut *self.surveyor).map(|content| self.content = content);
         }
-        let (outer, name) = (std::mem::replace(&mut self.surveyor.field, name), hash(name));
+        let outer = std::mem::replace(&mut self.surveyor.field, name);
+        let name = hash(name);
         let content = self.surveyor.descend_into(name, value)?;
         self.surveyor.field = outer;
         self.surveyor.types = self.surveyor.types.wrapping_add(name);

@@ -126,7 +126,8 @@ fn request_is_refused_if_it_is_deep_cut_off_or_has_more_than_its_type() {
     for form in [&[][..], &[UNUSED]] {
         let nested = |depth| [b"\x81\xa3Not".repeat(depth), leaf.clone()].concat();
         assert!(decode_whole::<Tree>(&[form, &nested(126)].concat()).is_some());
-        let (cut, longer) = (leaf[..leaf.len() - 1].to_vec(), [&leaf[..], &[0]].concat());
+        let cut = leaf[..leaf.len() - 1].to_vec();
+        let longer = [&leaf[..], &[0]].concat();
         for bytes in
             [nested(127), nested(200_000), cut, longer, more.clone(), false_length.clone(), failure("no")]
         {
@@ -276,8 +277,8 @@ fn number_of_a_build_with_arbitrary_precision_stays_a_number() {
     for digits in
         ["0", "5", "-5", "-0", "1.10", "0.1", "1e+2", "18446744073709551615", "100000000000000000000"]
     {
-        let (value, expected) =
-            (("$", [precise(digits)]), ("$".to_owned(), [digits.parse::<Value>().unwrap()]));
+        let value = ("$", [precise(digits)]);
+        let expected = ("$".to_owned(), [digits.parse::<Value>().unwrap()]);
         for bytes in [plain(&value).unwrap(), extend::encode(&value, true).unwrap()] {
             assert_eq!(decode_whole(&bytes).as_ref(), Some(&expected), "{digits}");
             assert!(decode_whole::<(String, [serde_json::Number; 1])>(&bytes).is_some(), "{digits}");

@@ -102,7 +102,8 @@ impl Draw {
     /// `is_buffered` is whether the value is below `tag`, `untagged` or `flatten`.
     fn any(&mut self, depth: u64, is_buffered: bool) -> Any {
         let below = |draw: &mut Self, buffers: bool| draw.any(depth - 1, is_buffered || buffers);
-        let (number, len) = (self.number(), self.rng.below(3));
+        let number = self.number();
+        let len = self.rng.below(3);
         let signed = (number as i64).wrapping_mul(if len == 0 { -1 } else { 1 });
         match self.rng.below(if depth == 0 { 6 } else { 16 }) {
             0 => Any::UnitVariant,
@@ -202,8 +203,8 @@ fn restored(installed: &mut Installed, program: &Machines) -> Option<Installed> 
 
 #[test]
 fn each_value_comes_back_equal_or_is_refused_only_if_serde_cannot_read_it() {
-    let (program, at) =
-        (Machines::new().with::<Holder>("m"), Context::new(Zxid::ZERO, SessionId::NONE, WallTime::default()));
+    let program = Machines::new().with::<Holder>("m");
+    let at = Context::new(Zxid::ZERO, SessionId::NONE, WallTime::default());
     let mut installed = Installed::new(&program);
     installed.install("m", 1, false, at.zxid).unwrap();
     let mut forms = BTreeMap::<_, u32>::new();

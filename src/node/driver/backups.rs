@@ -105,7 +105,8 @@ impl Driver {
         mut reader: StateReader,
         answer: oneshot::Sender<StateRead>,
     ) {
-        let (clock, longest_pause) = (Arc::clone(&self.clock), self.backups.longest_pause(now.time));
+        let clock = Arc::clone(&self.clock);
+        let longest_pause = self.backups.longest_pause(now.time);
         self.call_storage(now, "reading the data of a backup", |storage| async move {
             let part = reader.next(&*storage).await;
             let ended = clock.now().time;

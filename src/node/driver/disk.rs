@@ -36,7 +36,8 @@ impl Driver {
     /// Informs the peer of the free space, when the disk becomes full, and when it has space again. In between, regularly asks the
     /// storage to free space. Returns whether anything happened.
     pub(super) fn check_disk_space(&mut self, now: Now) -> bool {
-        let (is_full, was_full) = (self.storage.is_full(), self.space.free_at.is_some());
+        let is_full = self.storage.is_full();
+        let was_full = self.space.free_at.is_some();
         if is_full != was_full {
             self.feed(now, Input::DiskFull(is_full));
         }
@@ -46,7 +47,8 @@ impl Driver {
         }
         let is_due = is_full && self.space.free_at.is_none_or(|next| next <= now.time);
         if is_due || self.space.has_written && self.space.next_look <= now.time {
-            (self.space.has_written, self.space.next_look) = (false, now.time + MEASURE_INTERVAL);
+            self.space.has_written = false;
+            self.space.next_look = now.time + MEASURE_INTERVAL;
             self.peer.handle_free_space(now, self.storage.free_bytes());
         }
         if is_due {

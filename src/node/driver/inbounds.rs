@@ -64,7 +64,8 @@ mod tests {
     #[test]
     fn busy_client_takes_turns_with_others_and_each_ends_once() {
         let mut inbounds = Inbounds::default();
-        let (busy, other) = (ClientId::new(1), ClientId::new(2));
+        let busy = ClientId::new(1);
+        let other = ClientId::new(2);
         for (client, count) in [(busy, 100), (other, 1)] {
             let (connection, end) = Connection::pair(client, 100, 1);
             let (mut requests, _) = connection.split();

@@ -83,7 +83,8 @@ impl Driver {
 
     /// Logs the versions that have taken effect, and the machines with new slow calls.
     pub(super) fn log_machines(&mut self, now: Now) {
-        let (log, server) = (&mut self.machine_log, self.server);
+        let log = &mut self.machine_log;
+        let server = self.server;
         if !log.checks.allows(now.time, CHECK_INTERVAL) {
             return;
         }
@@ -137,7 +138,8 @@ fn simulated_time(machines: &Machines, task: &MachineTask) -> Duration {
 
 /// Runs a task on a new thread, or on this one if there is none to be had.
 async fn run_on_thread<T: Send + 'static>(task: impl FnOnce() -> T + Send + 'static) -> Option<T> {
-    let (task, (sender, receiver)) = (Arc::new(Mutex::new(Some(task))), oneshot::channel());
+    let task = Arc::new(Mutex::new(Some(task)));
+    let (sender, receiver) = oneshot::channel();
     let run = move || task.lock().take().map(|task| task());
     let elsewhere = run.clone();
     match thread::Builder::new()

@@ -23,7 +23,8 @@ impl Driver {
     /// Processes waiting requests until the turn's time or work limit is reached. The first request is always
     /// processed. Returns whether there were any requests.
     pub(super) fn process_requests(&mut self, context: &mut Context<'_>, now: Now) -> bool {
-        let (started, mut budget) = (self.clock.now().time, Budget::new(WORK_SLICE));
+        let started = self.clock.now().time;
+        let mut budget = Budget::new(WORK_SLICE);
         let mut previous = started;
         for count in 0..MAX_INPUTS {
             // End the turn after `WORK_SLICE`, so that the answers reach the clients' queues. Backpressure depends on
@@ -108,7 +109,8 @@ impl Driver {
         let (reply, work, query) = self.peer.read_directly(client, request)?;
         if let Some(monitor) = &self.monitor {
             let _alone = self.showing_read.lock();
-            let (now, tag) = (self.clock.now(), reply.tag);
+            let now = self.clock.now();
+            let tag = reply.tag;
             monitor.input(now, &Input::Request(ClientRequest { client, tag, request: request.clone() }));
             monitor.output(
                 now,

@@ -7,13 +7,16 @@ use super::*;
 
 /// Returns a server that has answered two writes, and the zxid of the second. Its disk waits until the guard is dropped.
 fn ahead_of_its_disk() -> (World, Zxid, OwnedMutexGuard<()>) {
-    let (pool, clock, hub) = (LocalPool::new(), ManualClock::default(), Hub::new(ClusterId::new(1)));
+    let pool = LocalPool::new();
+    let clock = ManualClock::default();
+    let hub = Hub::new(ClusterId::new(1));
     let servers = [1, 2, 3].map(ServerId::new);
     let [(node, end, transport, storage), others @ ..] = servers.map(|server| {
         let mut config =
             PeerConfig::new(hub.cluster(), server, Ensemble::majority(servers), [server.number() as u8; 32]);
         config.set_answers_before_local_sync(true);
-        let (transport, storage) = (Arc::new(hub.join(server)), FaultyStorage::default());
+        let transport = Arc::new(hub.join(server));
+        let storage = FaultyStorage::default();
         let (node, driver) = Node::start(
             NodeConfig::new(config),
             Arc::clone(&transport) as _,

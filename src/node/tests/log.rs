@@ -47,7 +47,8 @@ fn removal_of_entries_is_a_warning_that_names_their_file() {
 
 #[test]
 fn snapshot_that_is_not_saved_is_logged_with_the_cause() {
-    let (log, storage) = (CapturedLog::start(), MemoryStorage::new());
+    let log = CapturedLog::start();
+    let storage = MemoryStorage::new();
     block_on(storage.recover()).unwrap();
     let chunk = SnapshotChunk { zxid: Zxid::from_u64(1), offset: 7, bytes: "x".into(), last: false };
     let cause = block_on(storage.save_snapshot(chunk.clone())).unwrap_err();
@@ -74,7 +75,9 @@ impl Monitor for SlowRequests {
 #[test]
 fn leader_blames_a_long_step_on_the_request_only_if_it_was_large() {
     let log = CapturedLog::start();
-    let (pool, clock, storage) = (LocalPool::new(), ManualClock::default(), FaultyStorage::default());
+    let pool = LocalPool::new();
+    let clock = ManualClock::default();
+    let storage = FaultyStorage::default();
     let transport = Arc::new(Hub::new(ClusterId::new(1)).join(ServerId::new(1)));
     let (node, driver) = Node::start_monitored(
         config(),

@@ -21,7 +21,8 @@ impl Monitor for LastCommit {
 
 #[test]
 fn monitor_sees_the_turn_in_which_the_peer_halts() {
-    let (epoch, storage) = (Epoch::new(1), MemoryStorage::default());
+    let epoch = Epoch::new(1);
+    let storage = MemoryStorage::default();
     let zxid = Zxid::new(epoch, 1);
     let undecodable = LogEntry { zxid, leadership: LeadershipId::new(1), payload: Bytes::from_static(b"?") };
     let ops = vec![LogOp::AcceptedEpoch(epoch), LogOp::Append(vec![undecodable]), LogOp::CurrentEpoch(epoch)];

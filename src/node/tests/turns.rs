@@ -39,7 +39,9 @@ impl RequestCost {
 impl World {
     /// Starts a server for which each request takes the time `cost`, and a monitor that records its turns.
     fn with_request_cost(config: NodeConfig, cost: Duration) -> (Self, Arc<RequestCost>) {
-        let (pool, clock, storage) = (LocalPool::new(), ManualClock::default(), FaultyStorage::default());
+        let pool = LocalPool::new();
+        let clock = ManualClock::default();
+        let storage = FaultyStorage::default();
         let transport = Arc::new(Hub::new(ClusterId::new(1)).join(ServerId::new(1)));
         let monitor = Arc::new(RequestCost { clock: clock.clone(), cost, turns: Mutex::default() });
         let (node, driver) = Node::start_monitored(

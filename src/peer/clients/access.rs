@@ -83,7 +83,8 @@ impl Clients {
         if !sets_acl(txn) && !matches!(txn, Txn::Multi(_)) {
             return;
         }
-        let (mut interrupted, mut checks) = (BTreeSet::new(), 0);
+        let mut interrupted = BTreeSet::new();
+        let mut checks = 0;
         let changes = access_changes(core, zxid, txn);
         for change in &changes {
             for client in self.watches.persistent_watchers(&change.path).take(MAX_CHECKS - checks) {

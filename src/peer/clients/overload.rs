@@ -48,7 +48,8 @@ impl Clients {
         if self.watches.count() > 0
             && let Some(limiter) = self.watches.event_limiter(changes, limit, spared)
         {
-            let (transaction, changes) = (transaction.clone(), std::mem::take(changes));
+            let transaction = transaction.clone();
+            let changes = std::mem::take(changes);
             self.pending_events =
                 Some(Box::new(PendingEvents { limiter, transaction, outcome, changes, heartbeat_ack: None }));
             return;

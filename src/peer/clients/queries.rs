@@ -124,7 +124,9 @@ impl Clients {
         work: &mut u64,
     ) -> Result<ChangePage, Compacted> {
         let mut rest = self.changes_within(id, path, since)?.peekable();
-        let (mut page, mut len, mut count) = (ChangePage::default(), 0, 0);
+        let mut page = ChangePage::default();
+        let mut len = 0;
+        let mut count = 0;
         while let Some(zxid) = rest.peek().map(|change| change.zxid) {
             if len >= Query::PAGE_LEN || count >= Query::PAGE_ITEMS {
                 return Ok(page);
@@ -148,7 +150,8 @@ impl Clients {
                     _ if is_machine(core, path.as_str()) => Some(Bytes::new()),
                     _ => Some(operations.find_map(written).ok_or(Compacted { through: zxid })?),
                 };
-                (len, count) = (len + path.as_str().len(), count + 1);
+                len += path.as_str().len();
+                count += 1;
                 if may_read(&self.table, id, &acl) {
                     page.changes.push(NodeChange { zxid, path, data, ends_transaction: false });
                 }
@@ -156,7 +159,8 @@ impl Clients {
             if let Some(last) = page.changes.last_mut() {
                 last.ends_transaction = true;
             }
-            (page.through, len) = (zxid, len + size);
+            page.through = zxid;
+            len += size;
             *work += (size / DECODED_PER_VISIT) as u64;
         }
         Ok(ChangePage { through: core.state.applied, ..page })
@@ -171,7 +175,8 @@ fn read_together(
     max_len: usize,
     work: &mut u64,
 ) -> Result<Answer, ErrorCode> {
-    let (mut len, mut largest) = (0, 0);
+    let mut len = 0;
+    let mut largest = 0;
     for path in &paths {
         let readable =
             tree.lookup(path.as_str()).filter(|(_, acl)| acl.permits(Permissions::READ, &caller.identities));

@@ -65,7 +65,9 @@ impl Clients {
     /// Disconnects the busy clients if a transaction has waited too long, and too many events were sent during that
     /// wait. Call this for each applied transaction, before its events are sent. `spared` stays connected.
     pub(super) fn limit_watch_load(&mut self, core: &mut Core, spared: Option<ClientId>) {
-        let (load, applied, tip) = (&mut self.watch_load, core.state.applied, core.protocol.zab().tip());
+        let load = &mut self.watch_load;
+        let applied = core.state.applied;
+        let tip = core.protocol.zab().tip();
         if applied > load.waiting {
             *load = WatchLoad { waiting: tip, ..WatchLoad::default() };
         }

@@ -29,7 +29,8 @@ impl Clients {
     }
 
     fn notify_watchers(&mut self, core: &mut Core, changes: &[Change]) {
-        let (mut lists, applied) = (EventLists::default(), core.state.applied);
+        let mut lists = EventLists::default();
+        let applied = core.state.applied;
         let mut permits = |client, acl: &Acl| {
             let is_permitted = may_read(&self.table, client, acl);
             if !is_permitted {
@@ -169,7 +170,8 @@ impl Clients {
         let len = paths().map(|path| path.as_str().len()).sum();
         self.check_watch_limits(&core.config.limits, client, paths().count(), len)?;
         let mut events = Vec::new();
-        let (table, tree) = (&self.table, &core.state.tree);
+        let table = &self.table;
+        let tree = &core.state.tree;
         self.watches.restore(
             client,
             watches,

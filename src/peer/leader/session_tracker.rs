@@ -40,9 +40,11 @@ impl SessionTracker {
     /// Creates the tracker of a new leader. Every session gets a full timeout, except those from before a restore. The restore has
     /// waited out their timeouts, and their clients could otherwise acquire locks with old tokens.
     pub(super) fn new(core: &Core) -> Self {
-        let (now, timing) = (core.now.time, &core.config.timing);
+        let now = core.now.time;
+        let timing = &core.config.timing;
         let mut deadlines = SessionDeadlines::new(timing.tick, timing.sync_timeout());
-        let (mut closing, mut half_closed) = (BTreeMap::new(), VecDeque::new());
+        let mut closing = BTreeMap::new();
+        let mut half_closed = VecDeque::new();
         let zab = core.protocol.zab();
         let restored = zab.membership().ensemble.filter(|id| id.was_restored(&zab.lineage(zab.tip())));
         for (id, session) in core.state.sessions.iter() {

@@ -92,8 +92,8 @@ impl MemberChanges {
         let parse = |address: Option<&String>| Some(ServerLine::at(HostPort::parse(address?)?));
         let find = |server| {
             let listed = self.lists.values().filter_map(|(list, _)| list.address(server).cloned());
-            let (given, noted) =
-                (core.config.addresses.get(&server), core.members.notes.addresses.get(&server));
+            let given = core.config.addresses.get(&server);
+            let noted = core.members.notes.addresses.get(&server);
             parse(given).into_iter().chain(listed).chain(parse(noted)).find(|line| !line.quorum.is_wildcard())
         };
         // The first list of a replica is soon outdated.

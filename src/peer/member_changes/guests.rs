@@ -52,7 +52,9 @@ impl MemberChanges {
             Some((zxid, proposed)) if *zxid > core.state.applied => *proposed != Notes::default(),
             _ => core.state.tree.lookup(NOTES).is_some(),
         };
-        let (path, data, expected) = (NOTES.into(), Some(notes.to_string().into()), ExpectedVersion::Any);
+        let path = NOTES.into();
+        let data = Some(notes.to_string().into());
+        let expected = ExpectedVersion::Any;
         Some(if *notes == Notes::default() {
             Write::Delete { path, expected }
         } else if exists {

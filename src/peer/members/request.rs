@@ -162,7 +162,8 @@ mod tests {
 
     #[test]
     fn change_cannot_leave_a_voter_without_a_group() {
-        let (plain, grouped) = (list("1=a:1:2,2=b:1:2"), list("1=a:1:2,2=b:1:2,group.1=1,group.2=2"));
+        let plain = list("1=a:1:2,2=b:1:2");
+        let grouped = list("1=a:1:2,2=b:1:2,group.1=1,group.2=2");
         let add = |text, to| MemberChange::add(list(text)).apply(to).map(drop);
         let left_out = |server| Err(EnsembleError::NoGroup(ServerId::new(server)));
         assert_eq!(add("3=c:1:2", &grouped), left_out(3));
@@ -174,7 +175,8 @@ mod tests {
 
     #[test]
     fn mistyped_ids_are_refused_but_a_replacement_can_be_repeated() {
-        let (before, after) = (list("1=a:1:2,2=b:1:2,3=c:1:2"), list("1=a:1:2,2=b:1:2,4=d:1:2"));
+        let before = list("1=a:1:2,2=b:1:2,3=c:1:2");
+        let after = list("1=a:1:2,2=b:1:2,4=d:1:2");
         let id = ServerId::new;
         assert_eq!(replace(3, "2=d:1:2").apply(&before), Err(EnsembleError::IdInUse(id(2))));
         assert_eq!(replace(3, "2=b:1:2").check_ids(&before, None), Err(EnsembleError::IdInUse(id(2))));

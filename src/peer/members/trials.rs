@@ -128,7 +128,8 @@ mod tests {
     /// Returns the address in use after each trial, given whether the member has answered at its end.
     fn sources<const N: usize>(answers: [bool; N]) -> [Source; N] {
         let server = ServerId::new(3);
-        let (mut trials, mut now) = (Trials([(server, Trial::New)].into()), Time::ZERO);
+        let mut trials = Trials([(server, Trial::New)].into());
+        let mut now = Time::ZERO;
         let timeout = Duration::from_secs(1);
         trials.advance(now, timeout, |_| false);
         answers.map(|answers| {

@@ -58,7 +58,8 @@ impl ApplyQueue {
 
     /// Starts a new step, with a new limit for the transactions applied in it.
     pub(in crate::peer) fn begin_step(&mut self) {
-        (self.budget, self.step_full_at) = (Budget::new(MAX_APPLY_WORK), None);
+        self.budget = Budget::new(MAX_APPLY_WORK);
+        self.step_full_at = None;
     }
 
     /// Returns whether this step has reached its work limit. If so, it must stop applying transactions and handling

@@ -107,7 +107,8 @@ impl StateBuilder {
     #[must_use]
     pub fn new(seed: u64) -> Self {
         let tree = Tree::new(TreeLimits { lookup_seed: seed, ..TreeLimits::default() });
-        let (sessions, lineage) = (Sessions::new(), Lineage::default());
+        let sessions = Sessions::new();
+        let lineage = Lineage::default();
         let state = ReplicatedState {
             tree,
             sessions,

@@ -282,7 +282,8 @@ impl StateRestore {
         self.offset += chunk.bytes.len() as u64;
         let mut buffer = mem::take(&mut self.buffer);
         buffer.extend_from_slice(&chunk.bytes);
-        let (mut rest, mut records) = (&buffer[..], Vec::new());
+        let mut rest = &buffer[..];
+        let mut records = Vec::new();
         while let Some(record) = codec::next_record(&mut rest)? {
             if self.is_node(record) {
                 let end = buffer.len() - rest.len();

@@ -30,7 +30,8 @@ fn sample() -> ReplicatedState {
         create("/a/ä", Acl::read_only(), Lifetime::Ephemeral),
     ];
     for (txn, counter) in txns.into_iter().zip(1..) {
-        let (id, acknowledged_below) = (RequestId::new(counter.into()), RequestId::new(1));
+        let id = RequestId::new(counter.into());
+        let acknowledged_below = RequestId::new(1);
         let request = Some(NumberedRequest { id, acknowledged_below });
         let time = WallTime::from_millis(counter.into());
         let transaction = Transaction { session, time, origin: None, request, txn };

@@ -31,7 +31,8 @@ impl Peer {
 
     /// Logs what an operator should know.
     pub(in crate::peer) fn report(&mut self) {
-        let (now, server) = (self.core.now.time, self.core.config.server);
+        let now = self.core.now.time;
+        let server = self.core.config.server;
         self.reported_tick = self.serving.next_tick;
         if let Some(members) = self.core.poll_differing_members(now) {
             logging::members_differ(server, &members);
@@ -115,7 +116,8 @@ impl Peer {
 
     /// Returns whether this is a voter without data that no answer of the others would let bootstrap an ensemble.
     fn waits_for_data(&self) -> bool {
-        let (config, zab) = (&self.core.config, self.core.protocol.zab());
+        let config = &self.core.config;
+        let zab = self.core.protocol.zab();
         matches!(config.founding.founders, Founders::Nobody | Founders::Declared)
             && !config.has_seeds
             && zab.is_voter()

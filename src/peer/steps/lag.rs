@@ -35,8 +35,11 @@ impl Lag {
     /// then, or so far that it was not even sent the latest commits. Without the second condition, all learners would disconnect
     /// their clients whenever all of them are slow.
     pub(super) fn measure(&mut self, core: &Core) -> bool {
-        let (zab, timing, was_unfit) = (core.protocol.zab(), &core.config.timing, self.is_unfit());
-        let (committed, now) = (zab.leader_committed(), core.now.time);
+        let zab = core.protocol.zab();
+        let timing = &core.config.timing;
+        let was_unfit = self.is_unfit();
+        let committed = zab.leader_committed();
+        let now = core.now.time;
         let (awaited, since) = *self.awaited.get_or_insert((committed, now));
         if core.state.applied >= awaited {
             self.is_far &= zab.is_left_behind_at(committed) && now.since(since) > timing.tick;

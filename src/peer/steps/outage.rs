@@ -83,8 +83,8 @@ mod tests {
 
     #[test]
     fn outage_is_stalled_from_a_late_election_until_the_next_progress() {
-        let (looking, joining) =
-            (Reason::NoLeader(MissingVoters::default()), Reason::Joining(ServerId::new(3)));
+        let looking = Reason::NoLeader(MissingVoters::default());
+        let joining = Reason::Joining(ServerId::new(3));
         let mut outage = Outage::begin(Time::ZERO, &looking);
         for (case, second, reason, steps, leader, is_stalled) in [
             ("the first election", 0, &looking, 0, None, false),

@@ -67,14 +67,16 @@ fn await_reply(cluster: &mut Cluster, client: ClientId, tag: u64) {
 fn expensive_reads_behind_a_write_are_answered_over_several_steps() {
     for leads in [true, false] {
         let (mut cluster, server, client) = with_big_node(small_budget, leads);
-        let (writer, pinger) = (cluster.connect(server), cluster.connect(server));
+        let writer = cluster.connect(server);
+        let pinger = cluster.connect(server);
         let tags = begin(&mut cluster, client, 1_000);
         // After this delay, the second write is committed while the reads of the first client are being answered.
         cluster.run_for(Duration::from_micros(300));
         let elsewhere = cluster.send(writer, write(set("/w", "2")));
         await_reply(&mut cluster, client, tags[0]);
 
-        let (mut before, mut written_at) = (1, None);
+        let mut before = 1;
+        let mut written_at = None;
         while !is_answered(&cluster, client, tags[1_000]) {
             let ping = cluster.send(pinger, Request::Ping);
             assert!(is_answered(&cluster, pinger, ping));
@@ -116,7 +118,8 @@ fn deferred_reads_do_not_see_later_writes_of_their_client() {
     for leads in [true, false] {
         let (mut cluster, server, _) = with_big_node(small_budget, leads);
         for level in [ReadLevel::Session, ReadLevel::Linearizable] {
-            let (client, other) = (cluster.connect(server), cluster.connect(server));
+            let client = cluster.connect(server);
+            let other = cluster.connect(server);
             let get = Request::Read { read: Read::Get { path: "/w".into() }, level, watch: false };
             // This write keeps the disk busy. The following writes queue up behind it, and are committed together.
             cluster.send(other, write(set("/w", "0")));

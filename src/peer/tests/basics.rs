@@ -317,7 +317,8 @@ fn request_before_the_session_is_open_closes_the_client() {
     };
 
     let mut cluster = Cluster::running(3);
-    let (now, client) = (cluster.clock(), crate::types::ClientId::new(77));
+    let now = cluster.clock();
+    let client = crate::types::ClientId::new(77);
     let session = SessionRequest {
         resume: None,
         timeout_millis: 10_000,

@@ -170,7 +170,8 @@ fn writes_held_back_behind_a_read_are_limited() {
 fn client_with_the_most_held_back_writes_is_closed_instead_of_the_last_one() {
     let mut cluster = Cluster::new(3).tuned(|config| config.limits.outstanding_len = 10_000).run();
     let follower = [1, 2, 3].map(sid).into_iter().find(|server| Some(*server) != cluster.leader()).unwrap();
-    let (greedy, modest) = (cluster.connect(follower), cluster.connect(follower));
+    let greedy = cluster.connect(follower);
+    let modest = cluster.connect(follower);
     cluster.isolate(follower);
     for (client, len) in [(greedy, 9_000), (modest, 2_000)] {
         cluster.send(client, Request::Sync);
@@ -253,7 +254,8 @@ fn scn_30_leader_resets_a_link_with_an_undecodable_request() {
         _ => [1, 2],
     }
     .map(sid);
-    let (client, bystander) = (cluster.connect(hostile), cluster.connect(other));
+    let client = cluster.connect(hostile);
+    let bystander = cluster.connect(other);
     cluster.events.clear();
     cluster.forward_nonsense(hostile);
     cluster.run_until("the client is closed", |c| c.clients[&client].closed == Some(CloseReason::NotServing));

@@ -244,7 +244,8 @@ impl Cluster {
 
     /// Returns a copy of a server's disk, which must have no snapshot.
     pub(super) fn image(&mut self, server: ServerId) -> MemoryStorage {
-        let (disk, image) = (self.disk(server), MemoryStorage::new());
+        let disk = self.disk(server);
+        let image = MemoryStorage::new();
         let found = block_on(disk.recover()).unwrap();
         let ops = vec![
             LogOp::AcceptedEpoch(found.accepted_epoch),
@@ -265,7 +266,8 @@ impl Cluster {
             acl: Acl::open(),
             lifetime: Lifetime::Persistent,
         };
-        let (zxid, time) = (peer.core.state.applied, WallTime::from_millis(1));
+        let zxid = peer.core.state.applied;
+        let time = WallTime::from_millis(1);
         peer.core.state.tree.apply(zxid, SessionId::NONE, time, &txn, &mut Vec::new()).unwrap();
     }
 
@@ -518,7 +520,8 @@ impl Cluster {
                     self.schedule_after(DISK, ScheduledEvent::Input { server, incarnation, input });
                 }
                 Output::Store(StorageTask::SaveSnapshot(chunk)) => {
-                    let (zxid, offset) = (chunk.zxid, chunk.offset);
+                    let zxid = chunk.zxid;
+                    let offset = chunk.offset;
                     block_on(disk.save_snapshot(chunk)).unwrap();
                     let input =
                         Box::new(Input::Stored(StorageDone::SnapshotSaved { zxid, offset, is_saved: true }));

@@ -38,7 +38,8 @@ fn write_anywhere(cluster: &mut Cluster, path: &str) {
 fn leader_with_a_hung_disk_steps_down_until_the_disk_recovers() {
     let mut cluster = Cluster::running(3);
     let old = cluster.leader().unwrap();
-    let (stuck, reader) = (cluster.connect(old), cluster.connect(old));
+    let stuck = cluster.connect(old);
+    let reader = cluster.connect(old);
     let began = cluster.now;
     cluster.hang_disk(old);
     cluster.send(stuck, write(create("/stuck", CreateMode::PERSISTENT)));
@@ -96,7 +97,8 @@ fn follower_with_a_hung_disk_disconnects_its_clients() {
     let mut cluster = Cluster::running(3);
     let leader = cluster.leader().unwrap();
     let [hung, other] = others(leader);
-    let (here, there) = (cluster.connect(hung), cluster.connect(other));
+    let here = cluster.connect(hung);
+    let there = cluster.connect(other);
     let began = cluster.now;
     cluster.hang_disk(hung);
     cluster.create(there, "/a", CreateMode::PERSISTENT);

@@ -183,7 +183,8 @@ pub(super) fn leader_requests() -> Vec<LeaderRequest> {
 }
 
 pub(super) fn writes() -> Vec<Write> {
-    let (path, expected) = (|| "/a".into(), ExpectedVersion::Any);
+    let path = || "/a".into();
+    let expected = ExpectedVersion::Any;
     vec![
         Write::Create { path: path(), data: Some(payload()), acl: Acl::open(), mode: CreateMode::EPHEMERAL },
         Write::Delete { path: path(), expected },

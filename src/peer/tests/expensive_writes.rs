@@ -112,7 +112,8 @@ fn expensive_multi_does_not_wait_for_the_slowest_follower() {
 #[test]
 fn requests_behind_a_waiting_write_keep_their_order() {
     let mut cluster = cluster();
-    let (one, other) = (cluster.connect(sid(1)), cluster.connect(sid(2)));
+    let one = cluster.connect(sid(1));
+    let other = cluster.connect(sid(2));
     cluster.create(one, "/a", CreateMode::PERSISTENT);
     for client in [one, other] {
         for request in [large("/a"), write(set("/a", "y")), large("/a"), Request::CloseSession] {
@@ -166,7 +167,8 @@ fn clients_of_a_follower_leave_capacity_for_those_of_the_leader() {
     // followers' clients are each guaranteed 50 of them.
     let mut cluster = Cluster::new(3).tuned(|config| config.limits.outstanding = 800).run();
     let leader = cluster.leader().unwrap();
-    let (own, other) = (cluster.connect(leader), cluster.connect(sid(1)));
+    let own = cluster.connect(leader);
+    let other = cluster.connect(sid(1));
     cluster.create(own, "/a", CreateMode::PERSISTENT);
     cluster.hang_disk(leader);
     let ten_writes = || write(Write::Multi(vec![set("/a", "x"); 10]));
@@ -185,7 +187,8 @@ fn clients_of_a_follower_leave_capacity_for_those_of_the_leader() {
 fn new_sessions_have_their_own_limit_and_leave_room_to_write_and_to_close() {
     let mut cluster = Cluster::new(3).tuned(|config| config.limits.outstanding = 1).run().with_raised_level();
     let leader = cluster.leader().unwrap();
-    let (writer, closer) = (cluster.connect(leader), cluster.connect(leader));
+    let writer = cluster.connect(leader);
+    let closer = cluster.connect(leader);
     cluster.disk_latency = Duration::from_millis(100);
     let new: Vec<_> = (0..70).map(|_| cluster.begin_connect(leader, None)).collect();
     let logged = |cluster: &Cluster| cluster.peer(leader).core.protocol.zab().tip().counter();
@@ -202,7 +205,8 @@ fn new_sessions_have_their_own_limit_and_leave_room_to_write_and_to_close() {
 fn cheap_writes_that_visit_many_nodes_do_not_hold_back_an_expensive_one() {
     let mut cluster = cluster();
     let leader = cluster.leader().unwrap();
-    let (busy, other) = (cluster.connect(leader), cluster.connect(leader));
+    let busy = cluster.connect(leader);
+    let other = cluster.connect(leader);
     let parents: Vec<_> = (0..10).map(|number| format!("/{}{number}", "p".repeat(30_000))).collect();
     for parent in &parents {
         cluster.create(busy, parent, CreateMode::PERSISTENT);
@@ -210,7 +214,8 @@ fn cheap_writes_that_visit_many_nodes_do_not_hold_back_an_expensive_one() {
     cluster.disk_latency = Duration::from_millis(100);
     // The leader reads each long path twice: to find the parent, and to find the child.
     for parent in &parents {
-        let (path, mode) = (format!("{parent}/child").into(), CreateMode::PERSISTENT);
+        let path = format!("{parent}/child").into();
+        let mode = CreateMode::PERSISTENT;
         cluster.send(busy, write(Write::Create { path, data: None, acl: Acl::open(), mode }));
     }
     let before = cluster.peer(leader).core.protocol.zab().tip();

@@ -83,8 +83,10 @@ fn history() -> Vec<Transaction> {
 fn scn_48_decoded_transactions_have_the_same_effect() {
     let cluster = Cluster::running(1);
     let config = cluster.peer(sid(1)).core.config.clone();
-    let (mut applied, mut replayed) = (ReplicatedState::new(&config), ReplicatedState::new(&config));
-    let (mut changes, mut changes_again) = (Vec::new(), Vec::new());
+    let mut applied = ReplicatedState::new(&config);
+    let mut replayed = ReplicatedState::new(&config);
+    let mut changes = Vec::new();
+    let mut changes_again = Vec::new();
     for (counter, transaction) in (1..).zip(history()) {
         let zxid = Zxid::new(Epoch::new(1), counter);
         let logged = codec::encode(&(EntryKind::Plain, &transaction)).unwrap();

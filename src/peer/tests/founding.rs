@@ -180,7 +180,8 @@ fn later_restore_of_the_same_backup_has_another_id_and_a_later_epoch() {
         assert_eq!(serving(&mut cluster, &[1, 2, 3]), [1, 2, 3]);
         (ensemble(&cluster, 1), cluster.status(sid(1)).epoch)
     };
-    let (first, second) = (restore(), restore());
+    let first = restore();
+    let second = restore();
     assert!(first.0 != second.0 && first.1 < second.1, "{first:?} {second:?}");
 }
 
@@ -443,7 +444,8 @@ fn wiped_voter_of_five_does_not_help_two_outdated_voters_to_lead() {
 #[test]
 fn empty_voters_wait_for_a_silent_observer_and_name_it() {
     for voters in [1, 3] {
-        let (ids, observer) = (Vec::from_iter(1..=voters), voters + 1);
+        let ids = Vec::from_iter(1..=voters);
+        let observer = voters + 1;
         let members = Ensemble::majority(sids(&ids)).with_observers([sid(observer)]);
         let mut cluster = Cluster::of(members).tuned(|config| config.set_founds_when_all_are_new(true));
         (1..=observer).for_each(|server| cluster.replace_disk(sid(server)));

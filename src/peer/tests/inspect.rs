@@ -43,7 +43,8 @@ fn very_long_paths_are_listed_one_per_step() {
         let watch = WatchRequest::Add { path: path.into(), mode: WatchMode::Persistent };
         cluster.ask(client, Request::Watch(watch)).unwrap();
     }
-    let (mut inspection, mut cursor) = (Inspection::default(), ListCursor::start(Detail::Lists));
+    let mut inspection = Inspection::default();
+    let mut cursor = ListCursor::start(Detail::Lists);
     let mut listed = Vec::new();
     while let Some(from) = cursor {
         cursor = cluster.peer(sid(1)).list_more(&mut inspection, from);

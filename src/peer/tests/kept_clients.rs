@@ -102,7 +102,8 @@ fn each_write_is_executed_once_and_in_order_whenever_the_leader_dies() {
 fn write_that_arrives_with_the_news_of_the_loss_is_kept() {
     let (mut cluster, client) = keeping();
     cluster.stop(LEADER);
-    let (now, request) = (cluster.clock(), write(create("/n/a", CreateMode::PERSISTENT_SEQUENTIAL)));
+    let now = cluster.clock();
+    let request = write(create("/n/a", CreateMode::PERSISTENT_SEQUENTIAL));
     cluster.peer_mut(HERE).handle_input(now, Input::PeerGone(LEADER));
     cluster.input(HERE, Input::Request(ClientRequest { client, tag: 100, request }));
     cluster.input(OTHER, Input::PeerGone(LEADER));
@@ -371,7 +372,8 @@ fn server_that_has_missed_an_epoch_closes_its_clients() {
 fn snapshot_closes_the_clients() {
     let (mut cluster, client) = with_client(Cluster::new(3).tuned(|config| {
         keeps(config);
-        (config.limits.snapshot_every, config.limits.log_window) = (4, 2);
+        config.limits.snapshot_every = 4;
+        config.limits.log_window = 2;
     }));
     let writer = cluster.connect(OTHER);
     cluster.cut(HERE, LEADER);
@@ -411,7 +413,8 @@ fn client_that_changes_the_members_is_closed() {
 fn promoted_server_keeps_its_clients() {
     let mut cluster =
         Cluster::of(Ensemble::majority([1, 2, 3].map(sid)).with_observers([sid(4)])).tuned(keeps).run();
-    let (client, admin) = (cluster.connect(sid(4)), cluster.connect_admin(HERE));
+    let client = cluster.connect(sid(4));
+    let admin = cluster.connect_admin(HERE);
     change(&mut cluster, admin, MemberChange::add(voter(4))).unwrap();
     cluster.run_until("the observer follows", |c| c.role(sid(4)) == Role::Following);
     assert_eq!(closed(&cluster, client), None);

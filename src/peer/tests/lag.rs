@@ -15,7 +15,8 @@ struct Uneven {
 }
 
 fn small_windows(config: &mut PeerConfig) {
-    (config.limits.snapshot_chunk, config.limits.log_window) = (1 << 16, 4);
+    config.limits.snapshot_chunk = 1 << 16;
+    config.limits.log_window = 4;
 }
 
 impl Uneven {
@@ -31,10 +32,12 @@ impl Uneven {
     /// Writes `count` values of 100 kB in 300 ms, while the disk of `slow` finishes no write. Returns the longest wait.
     fn write_for_one_sync(&mut self, count: usize) -> Duration {
         let Self { cluster, slow, writer } = self;
-        let (end, mut longest) = (cluster.now + Duration::from_millis(300), Duration::ZERO);
+        let end = cluster.now + Duration::from_millis(300);
+        let mut longest = Duration::ZERO;
         cluster.hang_disk(*slow);
         for _ in 0..count {
-            let (began, data) = (cluster.now, Some(vec![0; 100_000].into()));
+            let began = cluster.now;
+            let data = Some(vec![0; 100_000].into());
             let set = Write::SetData { path: "/n".into(), data, expected: ExpectedVersion::Any };
             cluster.ask(*writer, write(set)).unwrap();
             longest = longest.max(cluster.now.since(began));
@@ -53,7 +56,8 @@ impl Uneven {
 #[test]
 fn follower_far_behind_sends_its_clients_away_until_it_has_caught_up() {
     let mut uneven = Uneven::new(small_windows);
-    let (slow, usual) = (uneven.slow, uneven.write_for_one_sync(1));
+    let slow = uneven.slow;
+    let usual = uneven.write_for_one_sync(1);
     let client = uneven.cluster.connect(slow);
     for _ in 0..8 {
         assert!(uneven.write_for_one_sync(5) <= usual);
@@ -112,7 +116,8 @@ fn follower_that_loses_ground_gets_a_snapshot_instead_of_holding_the_log() {
     assert_eq!(uneven.count(is_snapshot), 0, "it is slow, but keeps up");
     (0..15).for_each(|_| _ = uneven.write_for_one_sync(30));
     assert!(uneven.count(is_snapshot) > 0);
-    let (slow, leader) = (uneven.slow, uneven.cluster.leader().unwrap());
+    let slow = uneven.slow;
+    let leader = uneven.cluster.leader().unwrap();
     uneven.cluster.run_until("it has caught up", |cluster| {
         cluster.status(slow).serving && cluster.status(slow).digest == cluster.status(leader).digest
     });

@@ -26,7 +26,8 @@ fn config(voters: u64) -> PeerConfig {
 /// Returns the disk of server 1, with a snapshot and later entries, all of which must be read. Also returns the state's digest.
 fn used_disk(voters: u64) -> (MemoryStorage, Recovered, u64) {
     let mut cluster = Cluster::new(voters).tuned(|config| config.limits.snapshot_every = 20).run();
-    let (client, disk) = (cluster.connect(sid(1)), cluster.disk(sid(1)));
+    let client = cluster.connect(sid(1));
+    let disk = cluster.disk(sid(1));
     for number in 0.. {
         cluster.create(client, &format!("/n{number}"), CreateMode::PERSISTENT);
         let mut recovered = block_on(disk.recover()).unwrap();
@@ -190,8 +191,8 @@ fn peer_that_waits_because_its_storage_is_empty_says_so() {
     for voters in [1, 3] {
         let log = CapturedLog::start();
         let empty = block_on(MemoryStorage::with_lost_data().recover()).unwrap();
-        let (mut peer, mut now) =
-            (peer_without_records(config(voters), empty, Now::default()).unwrap(), Now::default());
+        let mut peer = peer_without_records(config(voters), empty, Now::default()).unwrap();
+        let mut now = Now::default();
         assert_eq!(log.warnings("this server has no data, and does not vote"), 1);
         while peer.problems(now).is_empty() {
             while peer.poll_output().is_some() {}

@@ -83,7 +83,8 @@ pub(super) fn snapshots(cluster: &Cluster) -> usize {
 #[test]
 fn bad_request_gets_its_error_and_changes_nothing() {
     let mut cluster = running([with::<Sum>; 3]);
-    let (client, admin) = (cluster.connect(sid(1)), cluster.connect_admin(sid(1)));
+    let client = cluster.connect(sid(1));
+    let admin = cluster.connect_admin(sid(1));
     assert_eq!(add(&mut cluster, client, 2), 2);
     let Request::ConditionalWrite(valid) = command(&1) else { unreachable!() };
     let in_multi = |writes, at| {
@@ -234,7 +235,8 @@ fn server_becomes_a_voter_only_if_it_has_the_machine() {
 fn new_leader_does_not_serve_while_a_clone_keeps_it_from_applying_its_log() {
     let mut cluster = running([with::<Sum>; 3]);
     let leader = cluster.leader().unwrap();
-    let (client, others) = (cluster.connect(leader), Vec::from_iter((1..=3).filter(|n| sid(*n) != leader)));
+    let client = cluster.connect(leader);
+    let others = Vec::from_iter((1..=3).filter(|n| sid(*n) != leader));
     cluster.stalled_tasks = others.iter().copied().map(sid).collect();
     for sum in 1..=30 {
         assert_eq!(add(&mut cluster, client, 1), sum);

@@ -32,7 +32,8 @@ fn repeated_request_succeeds_while_the_first_step_is_not_committed() {
 #[test]
 fn change_needs_the_write_permission_and_no_other() {
     let mut cluster = Cluster::running(3);
-    let (admin, client) = (cluster.connect_admin(sid(1)), cluster.connect(sid(1)));
+    let admin = cluster.connect_admin(sid(1));
+    let client = cluster.connect(sid(1));
     assert_eq!(change(&mut cluster, client, MemberChange::default()), Err(ErrorCode::NoAuth));
     let acl = Acl::new([AclEntry { permissions: Permissions::WRITE, identity: Identity::anyone() }]);
     let grant = Write::SetAcl { path: "/zookeeper/config".into(), acl, expected: ExpectedVersion::Any };
@@ -99,7 +100,8 @@ fn write_waits_for_the_change_before_it() {
 fn client_cancels_its_own_change_or_closes_its_session_without_waiting() {
     for request in [Request::ChangeMembers(MemberChange::remove([sid(4)])), Request::CloseSession] {
         let mut cluster = Cluster::running(3);
-        let (admin, second) = (cluster.connect_admin(sid(1)), cluster.connect(sid(1)));
+        let admin = cluster.connect_admin(sid(1));
+        let second = cluster.connect(sid(1));
         cluster.create(admin, "/ephemeral", CreateMode::EPHEMERAL);
         cluster.send(admin, Request::ChangeMembers(MemberChange::add(voter(4))));
         cluster.run_for(Duration::from_millis(100));
@@ -125,7 +127,8 @@ fn repeated_request_does_not_cancel_a_later_change() {
     let admin = cluster.connect_admin(sid(1));
     change(&mut cluster, admin, MemberChange::remove([sid(3)])).unwrap();
     cluster.run_for(Duration::from_secs(1));
-    let (first, second) = (cluster.connect_admin(sid(1)), cluster.connect_admin(sid(2)));
+    let first = cluster.connect_admin(sid(1));
+    let second = cluster.connect_admin(sid(2));
     cluster.send(second, Request::ChangeMembers(MemberChange::add(voter(4))));
     cluster.run_for(Duration::from_millis(100));
     change(&mut cluster, first, MemberChange::remove([sid(3)])).unwrap();

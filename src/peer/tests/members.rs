@@ -221,7 +221,8 @@ fn new_server_replaces_a_dead_one_in_one_change() {
 #[test]
 fn invalid_changes_are_refused_and_change_nothing() {
     let mut cluster = Cluster::running(3);
-    let (admin, client) = (cluster.connect_admin(sid(1)), cluster.connect(sid(1)));
+    let admin = cluster.connect_admin(sid(1));
+    let client = cluster.connect(sid(1));
     let leader = cluster.leader().unwrap();
     let follower = [1, 2].map(sid).into_iter().find(|server| *server != leader).unwrap();
     assert_eq!(change(&mut cluster, client, MemberChange::add(voter(4))), Err(ErrorCode::NoAuth));
@@ -248,7 +249,8 @@ fn invalid_changes_are_refused_and_change_nothing() {
 #[test]
 fn client_without_write_permission_cannot_start_a_change_by_creating_its_node() {
     let mut cluster = Cluster::running(3);
-    let (admin, client) = (cluster.connect_admin(sid(1)), cluster.connect(sid(1)));
+    let admin = cluster.connect_admin(sid(1));
+    let client = cluster.connect(sid(1));
     let grant = |permissions| Write::SetAcl {
         path: "/zookeeper/config".into(),
         acl: Acl::new([AclEntry { permissions, identity: Identity::new("world", "anyone") }]),
@@ -267,7 +269,8 @@ fn client_without_write_permission_cannot_start_a_change_by_creating_its_node() 
 #[test]
 fn change_is_undone_if_the_new_voter_does_not_come() {
     let mut cluster = Cluster::running(3);
-    let (admin, second) = (cluster.connect_admin(sid(1)), cluster.connect_admin(sid(2)));
+    let admin = cluster.connect_admin(sid(1));
+    let second = cluster.connect_admin(sid(2));
     let tag = cluster.send(admin, Request::ChangeMembers(MemberChange::add(voter(4))));
     run_with_clients(&mut cluster, 4, &[admin, second]);
     assert!(!cluster.clients[&admin].replies.contains_key(&tag));
@@ -305,7 +308,8 @@ fn new_leader_completes_a_change() {
 fn repeated_request_is_answered_during_the_last_step() {
     let mut cluster = Cluster::running(3);
     let leader = cluster.leader().unwrap();
-    let (admin, second) = (cluster.connect_admin(sid(1)), cluster.connect_admin(leader));
+    let admin = cluster.connect_admin(sid(1));
+    let second = cluster.connect_admin(leader);
     let change = || Request::ChangeMembers(MemberChange::remove([sid(1)]));
     cluster.send(admin, change());
     cluster.run_until("the last step of the change is proposed", |c| {
@@ -342,7 +346,8 @@ fn server_that_joined_just_before_its_removal_is_notified() {
 #[test]
 fn client_can_cancel_a_change() {
     let mut cluster = Cluster::running(3);
-    let (admin, second) = (cluster.connect_admin(sid(1)), cluster.connect_admin(sid(2)));
+    let admin = cluster.connect_admin(sid(1));
+    let second = cluster.connect_admin(sid(2));
     let tag = cluster.send(admin, Request::ChangeMembers(MemberChange::add(voter(4))));
     cluster.run_for(Duration::from_millis(100));
     change(&mut cluster, second, MemberChange::remove([sid(4)])).unwrap();

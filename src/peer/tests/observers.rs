@@ -18,7 +18,8 @@ fn data(cluster: &mut Cluster, client: crate::types::ClientId, path: &str, level
 fn an_observer_serves_reads_and_watches_and_forwards_writes() {
     let mut cluster = Cluster::of(Ensemble::majority([1, 2, 3].map(sid)).with_observers([4].map(sid))).run();
     assert_eq!(cluster.role(sid(4)), Role::Observing);
-    let (here, there) = (cluster.connect(sid(4)), cluster.connect(sid(1)));
+    let here = cluster.connect(sid(4));
+    let there = cluster.connect(sid(1));
     cluster.create(here, "/o", CreateMode::PERSISTENT);
     cluster.ask(there, write(set("/o", "first"))).unwrap();
     assert_eq!(data(&mut cluster, here, "/o", ReadLevel::Linearizable), b"first");

@@ -194,7 +194,8 @@ fn resumed_watch_returns_missed_events() {
         cluster.create(client, path, CreateMode::PERSISTENT);
     }
     let resume = |since| {
-        let (path, mode) = ("/r".into(), WatchMode::PersistentRecursive);
+        let path = "/r".into();
+        let mode = WatchMode::PersistentRecursive;
         Request::Watch(WatchRequest::Resume { path, mode, since })
     };
     let answer = cluster.ask(client, resume(since));
@@ -244,7 +245,8 @@ fn writes_behind_syncs_keep_their_order_after_a_reconnect() {
         [Request::Sync, get("/", ReadLevel::Linearizable)].map(|barrier| (server, barrier))
     }) {
         let mut cluster = Cluster::running(3);
-        let (previous, other) = (cluster.connect(server), cluster.connect(server));
+        let previous = cluster.connect(server);
+        let other = cluster.connect(server);
         cluster.create(other, "/x", CreateMode::PERSISTENT);
         let client = cluster.begin_connect(server, Some(cluster.session(previous)));
         cluster.run_until("the session is resumed", |c| c.clients[&client].connected.is_some());

@@ -67,7 +67,8 @@ fn server_completes_a_quorum_once_its_cluster_id_is_corrected() {
 #[test]
 fn leader_accepts_a_learner_that_states_no_id() {
     let mut cluster = Cluster::running(3);
-    let (leader, now) = (cluster.leader().unwrap(), cluster.clock());
+    let leader = cluster.leader().unwrap();
+    let now = cluster.clock();
     let ensemble = cluster.peer(leader).ensemble_id();
     let Some(Body::Join(mut join)) = super::examples::zab_bodies().into_iter().next() else { panic!() };
     assert_eq!(join.cluster(), None);

@@ -117,7 +117,8 @@ fn differs(cluster: &Cluster, server: ServerId) -> bool {
 
 #[test]
 fn ensemble_shrinks_by_editing_although_one_server_was_edited_only_after_it_grew() {
-    let (three, five) = (in_network("zk", &[1, 2, 3]), in_network("zk", &[1, 2, 3, 4, 5]));
+    let three = in_network("zk", &[1, 2, 3]);
+    let five = in_network("zk", &[1, 2, 3, 4, 5]);
     let mut cluster = Cluster::of(three.clone()).run();
     cluster.run_for(Duration::from_secs(1));
     (4..=5).for_each(|server| start_with(&mut cluster, server, five.clone()));
@@ -132,7 +133,8 @@ fn ensemble_shrinks_by_editing_although_one_server_was_edited_only_after_it_grew
 
 #[test]
 fn ensemble_shrinks_by_editing_although_it_grew_without_some_who_had_agreed() {
-    let (three, five) = (in_network("zk", &[1, 2, 3]), in_network("zk", &[1, 2, 3, 4, 5]));
+    let three = in_network("zk", &[1, 2, 3]);
+    let five = in_network("zk", &[1, 2, 3, 4, 5]);
     let mut cluster = Cluster::of(three.clone()).run();
     cluster.run_for(Duration::from_secs(1));
     (4..=5).for_each(|server| start_with(&mut cluster, server, five.clone()));
@@ -151,7 +153,8 @@ fn ensemble_shrinks_by_editing_although_it_grew_without_some_who_had_agreed() {
 
 #[test]
 fn ensemble_shrinks_by_editing_although_too_few_that_agreed_were_synced_when_it_grew() {
-    let (three, five) = (in_network("zk", &[1, 2, 3]), in_network("zk", &[1, 2, 3, 4, 5]));
+    let three = in_network("zk", &[1, 2, 3]);
+    let five = in_network("zk", &[1, 2, 3, 4, 5]);
     // Each file has a client port of its own, so no list tells anything about that of another server.
     let own_five = |server: u64| {
         five.clone().with_address(sid(server), format!("zk{server}:1:2;218{server}").parse().unwrap())
@@ -177,7 +180,8 @@ fn ensemble_shrinks_by_editing_although_too_few_that_agreed_were_synced_when_it_
 
 #[test]
 fn edit_before_the_members_are_first_stored_counts() {
-    let (three, two) = (in_network("zk", &[1, 2, 3]), in_network("zk", &[1, 2]));
+    let three = in_network("zk", &[1, 2, 3]);
+    let two = in_network("zk", &[1, 2]);
     let mut cluster = Cluster::of(three);
     cluster.lists.insert(
         sid(1),
@@ -193,7 +197,8 @@ fn edit_before_the_members_are_first_stored_counts() {
 
 #[test]
 fn second_edit_after_a_command_can_return_to_the_list_before_it() {
-    let (three, four) = (in_network("zk", &[1, 2, 3]), in_network("zk", &[1, 2, 3, 4]));
+    let three = in_network("zk", &[1, 2, 3]);
+    let four = in_network("zk", &[1, 2, 3, 4]);
     let mut cluster = Cluster::of(three.clone()).run();
     cluster.run_for(Duration::from_secs(1));
     start_with(&mut cluster, 4, four.clone());

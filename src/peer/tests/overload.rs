@@ -12,7 +12,8 @@ const NODES: usize = 2_000;
 #[test]
 fn watcher_with_too_many_events_is_disconnected_and_misses_nothing() {
     let mut cluster = Cluster::new(3).tuned(|config| config.limits.events_per_transaction = 25).run();
-    let (path, mode) = ("/", WatchMode::PersistentRecursive);
+    let path = "/";
+    let mode = WatchMode::PersistentRecursive;
     let watchers = [2, 2, 2].map(|server| cluster.connect(sid(server)));
     for watcher in watchers {
         cluster.ask(watcher, Request::Watch(WatchRequest::Add { path: path.into(), mode })).unwrap();
@@ -134,7 +135,8 @@ fn disconnected_watchers(bursts: usize, slow_step: Duration) -> usize {
         cluster.ask(watcher, Request::Watch(watch)).unwrap();
         watcher
     };
-    let (quiet, busy) = (watch("/quiet"), ["/busy"; 30].map(watch));
+    let quiet = watch("/quiet");
+    let busy = ["/busy"; 30].map(watch);
     cluster.create(writers[0], "/busy", CreateMode::PERSISTENT);
     let before = cluster.status(sid(3)).applied.counter();
     cluster.disk_latency = Duration::from_millis(100);

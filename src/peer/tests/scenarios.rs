@@ -145,7 +145,8 @@ fn outputs_of_a_restart(nodes: usize) -> usize {
 
 #[test]
 fn scn_23_failover_work_does_not_grow_with_the_state() {
-    let (small, large) = (outputs_of_a_restart(5), outputs_of_a_restart(1_500));
+    let small = outputs_of_a_restart(5);
+    let large = outputs_of_a_restart(1_500);
     assert!(large <= small + 10, "{small} outputs with 5 nodes, {large} with 1500");
 }
 
@@ -360,7 +361,8 @@ fn scn_53_server_that_missed_the_end_of_a_session_deletes_its_ephemerals() {
 #[test]
 fn scn_55_restored_watches_report_missed_changes() {
     let mut cluster = Cluster::running(3);
-    let (watcher, writer) = (cluster.connect(sid(1)), cluster.connect(sid(3)));
+    let watcher = cluster.connect(sid(1));
+    let writer = cluster.connect(sid(3));
     for path in ["/same", "/changed", "/gone", "/parent"] {
         cluster.create(writer, path, CreateMode::PERSISTENT);
     }
@@ -485,7 +487,9 @@ fn restored_watch_does_not_reveal_when_an_unreadable_node_changed() {
         ("/closed", Zxid::ZERO, true),
         ("/closed", now, true),
     ] {
-        let (data, none, target) = (vec![path.into()], Vec::new, WatchTarget::Data);
+        let data = vec![path.into()];
+        let none = Vec::new;
+        let target = WatchTarget::Data;
         let restore = WatchRequest::Restore {
             since,
             data,

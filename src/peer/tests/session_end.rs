@@ -31,7 +31,8 @@ fn session_close_is_answered_after_the_last_batch_of_ephemerals() {
     for server in [1, 2, 3] {
         let (mut cluster, owner) = with_owner(server);
         let tag = cluster.send(owner, Request::CloseSession);
-        let (mut counts, mut last) = (Vec::new(), EPHEMERALS);
+        let mut counts = Vec::new();
+        let mut last = EPHEMERALS;
         while cluster.clients[&owner].closed.is_none() {
             let now = ephemerals(&cluster, sid(server));
             assert!(last - now <= 10, "one transaction deleted {} ephemerals", last - now);
@@ -96,7 +97,8 @@ fn session_with_many_ephemerals_does_not_delay_the_end_of_others() {
 #[test]
 fn inspection_lists_are_complete_after_several_steps() {
     let mut cluster = Cluster::running(1);
-    let (owner, watcher) = (cluster.connect(sid(1)), cluster.connect(sid(1)));
+    let owner = cluster.connect(sid(1));
+    let watcher = cluster.connect(sid(1));
     let paths: Vec<String> = (0..2_500).map(|number| format!("/{number:04}")).collect();
     let nodes = paths.iter().map(|path| create(path, CreateMode::EPHEMERAL));
     cluster.ask(owner, write(Write::Multi(nodes.collect()))).unwrap();
@@ -106,7 +108,8 @@ fn inspection_lists_are_complete_after_several_steps() {
         cluster.ask(watcher, watch).unwrap();
     }
     let peer = cluster.peer(sid(1));
-    let (mut inspection, mut parts) = (peer.inspect(Detail::Counts).unwrap(), 0);
+    let mut inspection = peer.inspect(Detail::Counts).unwrap();
+    let mut parts = 0;
     let mut cursor = ListCursor::start(Detail::Lists);
     while let Some(from) = cursor {
         let before = peer.work_done();

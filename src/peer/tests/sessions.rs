@@ -20,7 +20,8 @@ fn keep_alive(cluster: &mut Cluster, client: ClientId, seconds: u64) {
 #[test]
 fn ephemeral_is_deleted_with_its_session() {
     let mut cluster = Cluster::running(3);
-    let (owner, other) = (cluster.connect(sid(1)), cluster.connect(sid(2)));
+    let owner = cluster.connect(sid(1));
+    let other = cluster.connect(sid(2));
     cluster.create(owner, "/e", CreateMode::EPHEMERAL);
     cluster.ask(other, Request::Sync).unwrap();
     assert!(cluster.exists(other, "/e"));
@@ -33,7 +34,8 @@ fn ephemeral_is_deleted_with_its_session() {
 #[test]
 fn a_silent_session_expires_after_its_timeout_and_not_before() {
     let mut cluster = Cluster::running(3);
-    let (silent, alive) = (cluster.connect(sid(1)), cluster.connect(sid(2)));
+    let silent = cluster.connect(sid(1));
+    let alive = cluster.connect(sid(2));
     cluster.create(silent, "/e", CreateMode::EPHEMERAL);
     let last_heard = cluster.now;
     keep_alive(&mut cluster, alive, 4);
@@ -361,7 +363,8 @@ fn session_close_is_answered_although_more_requests_follow() {
 
 /// Returns a numbered write. It acknowledges the answers to all request ids below `acknowledged_below`.
 fn numbered(write: Write, id: u64, acknowledged_below: u64) -> Request {
-    let (id, acknowledged_below) = (RequestId::new(id), RequestId::new(acknowledged_below));
+    let id = RequestId::new(id);
+    let acknowledged_below = RequestId::new(acknowledged_below);
     Request::Write { write, number: Some(NumberedRequest { id, acknowledged_below }) }
 }
 

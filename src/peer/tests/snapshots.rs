@@ -172,7 +172,9 @@ fn servers_save_snapshots_at_different_zxids() {
 fn servers_with_a_large_state_take_turns_although_all_are_due_at_once() {
     let mut cluster = Cluster::new(3).tuned(|config| config.limits.snapshot_len = 17 << 20).run();
     let client = cluster.connect(cluster.leader().unwrap());
-    let (data, acl, mode) = (Some(Bytes::from(vec![0; 1 << 20])), Acl::open(), CreateMode::PERSISTENT);
+    let data = Some(Bytes::from(vec![0; 1 << 20]));
+    let acl = Acl::open();
+    let mode = CreateMode::PERSISTENT;
     for number in 0..18 {
         let path = format!("/{number}").into();
         cluster.send(client, write(Write::Create { path, data: data.clone(), acl: acl.clone(), mode }));

@@ -60,7 +60,8 @@ impl Claim {
 
     /// Returns whether the item was put back.
     async fn count_or_delay(&mut self, history: History, waiting: Waiting) -> Result<bool, RecipeError> {
-        let (queue, path) = (&self.queue, self.queue.count_of(self.stat.czxid));
+        let queue = &self.queue;
+        let path = self.queue.count_of(self.stat.czxid);
         // This server has applied the claim, and with it all that the earlier consumers wrote.
         let found = if_exists(queue.client.get(&path).local().await)?;
         let (multi, crashes) = match found {

@@ -104,7 +104,8 @@ impl Semaphore {
 
     /// Takes a permit if one is free and nobody waits. Otherwise joins the line, in the same write.
     async fn take_or_join(&self) -> Result<Place, RecipeError> {
-        let (Self { client, line, name, .. }, markers) = (self, Kind::Lock.markers());
+        let Self { client, line, name, .. } = self;
+        let markers = Kind::Lock.markers();
         if let Some(take) = self.with_free_lease(client.multi().check_children(line, 0)).await? {
             let waiter = line.join(&new_name(client, markers).await?)?;
             let multi = take.end_alternative().create(waiter, name, CreateMode::EPHEMERAL_SEQUENTIAL);

@@ -40,7 +40,9 @@ struct Standing {
 pub(super) async fn wait_for_room(semaphore: &Semaphore, place: &Place) -> Result<(), RecipeError> {
     let Semaphore { client, path, permits, .. } = semaphore;
     let (_, own) = sequence(place.path().name()).ok_or_else(|| place.removed())?;
-    let (front, mut changes, mut span) = (FRONT.min(*permits).max(1), None, None);
+    let front = FRONT.min(*permits).max(1);
+    let mut changes = None;
+    let mut span = None;
     let mut standing = Standing::read(semaphore, place, own).await?;
     while !standing.has_room(*permits) {
         span.get_or_insert_with(|| WaitSpan::begin(client, path));
@@ -82,7 +84,8 @@ async fn wait_for_others(semaphore: &Semaphore, own: u64, distance: usize) -> Re
     else {
         return Ok(());
     };
-    let (ahead, previous) = (line.child(ahead), line.child(previous));
+    let ahead = line.child(ahead);
+    let previous = line.child(previous);
     select(pin!(wait_until_deleted(client, &ahead)), pin!(wait_until_deleted(client, &previous)))
         .await
         .factor_first()
@@ -154,8 +157,8 @@ impl Standing {
                 }
             };
             let is_below = |parent: &str| zxid > self.through && path.parent_str() == Some(parent);
-            let (is_lease, is_waiter) =
-                (is_below(semaphore.leases.as_str()), is_below(semaphore.line.as_str()));
+            let is_lease = is_below(semaphore.leases.as_str());
+            let is_waiter = is_below(semaphore.line.as_str());
             match (kind, sequence(path.name())) {
                 (WatchEventKind::Created, _) if is_lease => self.leases += 1,
                 (WatchEventKind::Deleted, _) if is_lease => self.leases = self.leases.saturating_sub(1),

@@ -81,8 +81,10 @@ impl Router {
     /// ```
     #[must_use]
     pub fn route(&self, key: impl AsRef<[u8]>) -> Route {
-        let (number, client) = (self.shards.shard_of(key), &self.shards.client);
-        let (other, local) = (self.owner(number).filter(|_| client.has_lease()), self.shards.local.lock());
+        let number = self.shards.shard_of(key);
+        let client = &self.shards.client;
+        let other = self.owner(number).filter(|_| client.has_lease());
+        let local = self.shards.local.lock();
         match local.owned.get(&number) {
             Some(shard) if shard.stays() => Route::Mine(shard.for_request()),
             Some(_) => Route::Nobody,
@@ -96,10 +98,12 @@ impl Router {
     /// Like [`route`](Self::route), but waits while the shard moves. Returns [`Nobody`](Route::Nobody) only after `timeout`, or once
     /// the session has ended. Cancel-safe.
     pub async fn route_within(&self, key: impl AsRef<[u8]>, timeout: Duration) -> Route {
-        let (client, mut pause) = (&self.shards.client, PAUSES.0);
+        let client = &self.shards.client;
+        let mut pause = PAUSES.0;
         let deadline = client.clock().now().time + timeout;
         loop {
-            let (route, now) = (self.route(key.as_ref()), client.clock().now().time);
+            let route = self.route(key.as_ref());
+            let now = client.clock().now().time;
             if client.state().is_final() {
                 client.yield_after_failure().await;
                 return route;

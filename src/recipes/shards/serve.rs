@@ -30,7 +30,8 @@ impl Shards {
         if !(1..=Self::MAX_COUNT).contains(&count) {
             return Err(RecipeError::ShardCount { count, max: Self::MAX_COUNT });
         }
-        let (client, path) = (client.without_timeout(), ZnodePath::parse(path)?);
+        let client = client.without_timeout();
+        let path = ZnodePath::parse(path)?;
         let seed = xxh3(path.as_str().as_bytes());
         Ok(Self {
             client,

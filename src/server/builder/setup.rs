@@ -235,7 +235,8 @@ fn node_settings(builder: &mut ServerBuilder, members: &Members) -> Result<NodeC
     let one = ServerId::new(1);
     let defaults = || PeerConfig::new(ClusterId::new(1), one, Ensemble::majority([one]), [0; 32]).into();
     let mut node = builder.config.clone().unwrap_or_else(defaults);
-    let (given, waited) = (node.peer.chosen_founders.take(), node.peer.founding.waits_for_sync);
+    let given = node.peer.chosen_founders.take();
+    let waited = node.peer.founding.waits_for_sync;
     builder.edits.drain(..).for_each(|edit| edit(&mut node));
     let PeerConfig { founding, chosen_founders: chosen, .. } = &mut node.peer;
     if given == Some(Founders::Nobody) && *chosen == Some(Founders::AllVoters) {

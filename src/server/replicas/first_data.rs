@@ -48,8 +48,8 @@ pub(super) async fn prepare(
         storage.close().await;
         return prepared;
     }
-    let (options, backup) =
-        (platform.file_options(identity.cluster, identity.server), builder.backup.clone());
+    let options = platform.file_options(identity.cluster, identity.server);
+    let backup = builder.backup.clone();
     let prepare = move || match backup {
         Some(backup) => backup::restore_with(backup, files, &options, &founding).map(drop),
         None => Ok(FileStorage::format_on(files, &options)?),

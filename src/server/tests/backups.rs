@@ -14,7 +14,8 @@ async fn until(condition: impl Fn() -> bool) {
 
 #[tokio::test]
 async fn old_backups_of_former_members_are_removed_if_a_new_one_has_their_history() {
-    let (data, dir) = (Dir::new("backups"), tempfile::tempdir().unwrap());
+    let data = Dir::new("backups");
+    let dir = tempfile::tempdir().unwrap();
     let schedule = BackupSchedule::new(dir.path()).interval(Duration::from_secs(1)).keep(1_000);
     let server = alone(&data.0, &free_address()).backups(schedule).start().await.unwrap();
     server.client().unwrap().put("/a", "").await.unwrap();

@@ -12,7 +12,8 @@ const PATIENCE: Duration = Duration::from_secs(60);
 
 /// Waits for a write that a different thread sends, and returns whether it has succeeded.
 fn block_until_written(client: &Client) -> bool {
-    let ((sender, written), client) = (mpsc::channel(), client.clone());
+    let (sender, written) = mpsc::channel();
+    let client = client.clone();
     std::thread::spawn(move || {
         sender.send(futures::executor::block_on(client.put("/note", "").into_future()))
     });
@@ -21,8 +22,8 @@ fn block_until_written(client: &Client) -> bool {
 
 #[test]
 fn client_works_while_a_task_blocks_after_a_send_that_it_does_not_await() {
-    let (dir, runtime) =
-        (Dir::new("blocked"), Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap());
+    let dir = Dir::new("blocked");
+    let runtime = Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();
     let test = async move {
         let server = alone(&dir.0, &free_address()).start().await.unwrap();
         let client = server.client().unwrap();

@@ -57,10 +57,12 @@ async fn until(condition: impl AsyncFn() -> bool) {
 
 #[tokio::test]
 async fn warning_repeats_daily_and_the_problem_lasts_from_the_expiry_to_the_renewal() {
-    let (dir, log) = (Dir::new("expiry-alarm"), CapturedLog::start());
+    let dir = Dir::new("expiry-alarm");
+    let log = CapturedLog::start();
     let server = alone(&dir.0, &free_address()).start().await.unwrap();
     let mut alarm = ExpiryAlarm::new("clients", "renew it".to_owned());
-    let (old, new) = (Validity::new(0, 10 * DAY), Validity::new(0, 11 * DAY));
+    let old = Validity::new(0, 10 * DAY);
+    let new = Validity::new(0, 11 * DAY);
     for (validity, now, warnings, problems) in [
         (old, 7 * DAY, 0, 0),
         (old, 9 * DAY, 1, 0),

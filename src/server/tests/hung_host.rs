@@ -29,7 +29,8 @@ async fn start(dir: PathBuf, address: String, seeds: Vec<String>) -> Server {
 
 #[test]
 fn new_replica_becomes_ready_while_the_host_of_the_leader_hangs() {
-    let (dir, addresses) = (Dir::new("hung-host"), [(); 4].map(|()| free_address()));
+    let dir = Dir::new("hung-host");
+    let addresses = [(); 4].map(|()| free_address());
     let hosts = [(); 4].map(|()| runtime());
     let start = async |number: usize| {
         let starting =

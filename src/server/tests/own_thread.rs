@@ -27,7 +27,8 @@ fn write(server: &Server) {
 
 #[test]
 fn replicas_with_seeds_and_a_secret_need_no_tokio_runtime() {
-    let (dir, addresses) = (Dir::new("no-runtime"), [(); 3].map(|()| free_address()));
+    let dir = Dir::new("no-runtime");
+    let addresses = [(); 3].map(|()| free_address());
     let start = |(number, address)| {
         Server::builder(dir.0.join(format!("{number}")))
             .address(address)
@@ -45,7 +46,9 @@ fn replicas_with_seeds_and_a_secret_need_no_tokio_runtime() {
 #[cfg(feature = "http-no-provider")]
 #[test]
 fn quorum_in_an_http_port_commits_while_the_host_stands_still() {
-    let (dir, host, addresses) = (Dir::new("http-thread"), host(), [(); 2].map(|()| free_address()));
+    let dir = Dir::new("http-thread");
+    let host = host();
+    let addresses = [(); 2].map(|()| free_address());
     let start = async |(id, address): (u64, &String)| {
         let streams = Streams::over_http("/quorum");
         let routes = axum::Router::new().route_service("/quorum", streams.clone());
@@ -67,7 +70,9 @@ fn quorum_in_an_http_port_commits_while_the_host_stands_still() {
 
 #[test]
 fn server_ends_with_the_runtime_of_its_host_and_frees_its_port() {
-    let (dir, host, address) = (Dir::new("host-ends"), host(), free_address());
+    let dir = Dir::new("host-ends");
+    let host = host();
+    let address = free_address();
     let server = host.block_on(alone(&dir.0, &address).start()).unwrap();
     drop(host);
     assert_ne!(block_on(server.stopped()), StopReason::Requested);
@@ -76,7 +81,8 @@ fn server_ends_with_the_runtime_of_its_host_and_frees_its_port() {
 
 #[test]
 fn replicas_with_seeds_find_each_other_in_paused_time() {
-    let (dir, addresses) = (Dir::new("paused-replicas"), [(); 3].map(|()| free_address()));
+    let dir = Dir::new("paused-replicas");
+    let addresses = [(); 3].map(|()| free_address());
     let start = |(number, address)| {
         Server::builder(dir.0.join(format!("{number}"))).address(address).seeds(&addresses).start()
     };
@@ -103,7 +109,8 @@ async fn clone_of_the_node_keeps_the_thread() {
 
 #[test]
 fn dropped_start_frees_its_port_at_once() {
-    let (dir, address) = (Dir::new("dropped-start"), free_address());
+    let dir = Dir::new("dropped-start");
+    let address = free_address();
     let mut start = alone(&dir.0, &address).voters(3).start().boxed();
     while !dir.0.join("replica").exists() {
         assert!((&mut start).now_or_never().is_none());
@@ -123,12 +130,14 @@ async fn monitor_may_block_on_a_large_stack_and_its_tasks_run_on_the_host() {
         fn output(&self, _: Now, _: &Output) {}
 
         fn turn(&self, _: Now, _: &Status) {
-            let (sender, stack) = (self.0.clone(), tokio::task::block_in_place(stacker::remaining_stack));
+            let sender = self.0.clone();
+            let stack = tokio::task::block_in_place(stacker::remaining_stack);
             tokio::spawn(async move { sender.unbounded_send((stack, thread::current().id())) });
         }
     }
 
-    let (dir, (sender, mut seen)) = (Dir::new("monitor-thread"), mpsc::unbounded());
+    let dir = Dir::new("monitor-thread");
+    let (sender, mut seen) = mpsc::unbounded();
     let server = alone(&dir.0, &free_address()).monitor(Arc::new(Spawner(sender))).start().await.unwrap();
     server.client().unwrap().put("/a", "").await.unwrap();
     let (stack, thread) = seen.next().await.unwrap();

@@ -22,7 +22,8 @@ fn only_the_unlocked_original_of_a_session_file_gives_its_password() {
     let dirs = ["session-original", "session-copy", "session-link"].map(Dir::new);
     let [original, copy, link] = dirs.each_ref().map(open);
     let paths = dirs.each_ref().map(|dir| dir.0.join("session-0000000000000007"));
-    let (session, password) = (SessionId::from_u64(7), Password::new([3; 16]));
+    let session = SessionId::from_u64(7);
+    let password = Password::new([3; 16]);
     let lock = original.create(session, &password).unwrap();
     fs::copy(&paths[0], &paths[1]).unwrap();
     fs::hard_link(&paths[0], &paths[2]).unwrap();

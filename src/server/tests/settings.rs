@@ -143,7 +143,8 @@ const SETTINGS: [(&str, Set, Arrives); 19] = [
 #[tokio::test]
 async fn each_setting_of_the_builder_arrives_with_each_way_to_start() {
     for (way, builder) in WAYS {
-        let (dir, clock) = (Dir::new("settings"), Arc::new(SystemClock::new().unwrap()));
+        let dir = Dir::new("settings");
+        let clock = Arc::new(SystemClock::new().unwrap());
         let all = SETTINGS.iter().fold(builder(&dir.0, config()), |builder, (_, set, _)| set(builder));
         let server = all.clock(clock.clone(), [9; 32]).start().await.unwrap();
         server.node().status().await.unwrap();
@@ -163,7 +164,8 @@ async fn each_setting_of_the_builder_arrives_with_each_way_to_start() {
 #[tokio::test]
 async fn backups_are_saved_with_each_way_to_start() {
     for (way, builder) in WAYS {
-        let (dir, backups) = (Dir::new("scheduled"), tempfile::tempdir().unwrap());
+        let dir = Dir::new("scheduled");
+        let backups = tempfile::tempdir().unwrap();
         let builder = builder(&dir.0, config()).may_found(true).backups(BackupSchedule::new(backups.path()));
         let server = builder.start().await.unwrap();
         let first_backup = async {
@@ -254,7 +256,8 @@ async fn no_method_lifts_a_safeguard_of_the_config() {
 
 #[tokio::test]
 async fn seeds_are_refused_beside_a_config_that_lists_other_servers() {
-    let (dir, mut listing) = (Dir::new("listing"), config());
+    let dir = Dir::new("listing");
+    let mut listing = config();
     listing.peer.ensemble = Ensemble::majority([OWN, ServerId::new(2)]);
     let error = alone(&dir.0, &free_address()).config(listing).start().await.unwrap_err().to_string();
     assert!(

@@ -18,7 +18,10 @@ async fn write(server: &Server) -> SessionId {
 
 #[test]
 fn callers_keep_one_session_although_other_runtimes_are_idle_or_gone() {
-    let (dir, of_start, first, second) = (Dir::new("shared-runtimes"), host(), host(), host());
+    let dir = Dir::new("shared-runtimes");
+    let of_start = host();
+    let first = host();
+    let second = host();
     let builder = alone(&dir.0, &free_address()).session_timeout(Duration::from_secs(60));
     let server = of_start.block_on(builder.start()).unwrap();
     let session = first.block_on(write(&server));
@@ -30,7 +33,8 @@ fn callers_keep_one_session_although_other_runtimes_are_idle_or_gone() {
 
 #[test]
 fn caller_without_a_runtime_gets_a_session_that_is_live() {
-    let (dir, runtime) = (Dir::new("shared-no-runtime"), tokio::runtime::Runtime::new().unwrap());
+    let dir = Dir::new("shared-no-runtime");
+    let runtime = tokio::runtime::Runtime::new().unwrap();
     let builder = alone(&dir.0, &free_address()).session_timeout(Duration::from_secs(60));
     let server = block_on(builder.start()).unwrap();
     assert_eq!(block_on(server.shared_client()).unwrap_err(), ClientError::NoRuntime);
@@ -40,7 +44,8 @@ fn caller_without_a_runtime_gets_a_session_that_is_live() {
 
 #[test]
 fn runtimes_that_come_and_go_stall_no_other_caller() {
-    let (dir, of_start) = (Dir::new("shared-threads"), host());
+    let dir = Dir::new("shared-threads");
+    let of_start = host();
     let server = of_start.block_on(alone(&dir.0, &free_address()).start()).unwrap();
     of_start.block_on(write(&server));
     std::thread::scope(|scope| {
@@ -56,7 +61,9 @@ fn runtimes_that_come_and_go_stall_no_other_caller() {
 
 #[test]
 fn session_expires_while_all_its_runtimes_stand_still() {
-    let (dir, hung, other) = (Dir::new("shared-hung"), host(), host());
+    let dir = Dir::new("shared-hung");
+    let hung = host();
+    let other = host();
     let builder = alone(&dir.0, &free_address()).session_timeout(Duration::from_secs(2));
     let server = other.block_on(builder.start()).unwrap();
     let hold = async || server.shared_client().await?.create("/held", "").ephemeral().await;

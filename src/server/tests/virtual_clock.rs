@@ -158,7 +158,8 @@ fn seed_of_a_replica_is_not_looked_up_on_a_thread() {
 /// Paused time would jump to the timeouts while a thread works.
 #[tokio::test(start_paused = true)]
 async fn backup_is_saved_and_restored_without_a_thread() {
-    let (old_dir, new_dir) = (Dir::new("virtual-backup"), Dir::new("virtual-restore"));
+    let old_dir = Dir::new("virtual-backup");
+    let new_dir = Dir::new("virtual-restore");
     let file = old_dir.0.join("backup");
     let old = replica(&old_dir).clock(clock(), [1; 32]).start().await.unwrap();
     old.client().unwrap().put("/a", "x").await.unwrap();
@@ -197,7 +198,8 @@ fn tasks_learn_of_a_stop_in_a_repeatable_order() {
         let server = Arc::new(in_memory("order").clock(clock(), [1; 32]).start().await.unwrap());
         let order = Arc::new(Mutex::new(Vec::new()));
         let wait = |number| {
-            let (server, order) = (Arc::clone(&server), Arc::clone(&order));
+            let server = Arc::clone(&server);
+            let order = Arc::clone(&order);
             tokio::spawn(async move {
                 server.stopped().await;
                 order.lock().push(number);

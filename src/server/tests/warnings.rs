@@ -67,15 +67,18 @@ async fn assert_logged(log: &CapturedLog, count: usize, text: &str, stuck: impl 
 #[test]
 fn request_behind_a_lost_guard_of_its_own_client_is_an_error() {
     const TEXT: &str = "drop the guard before you acquire again";
-    let (log, ensemble) = (CapturedLog::start(), LocalEnsemble::start(1).unwrap());
+    let log = CapturedLog::start();
+    let ensemble = LocalEnsemble::start(1).unwrap();
     host().block_on(async {
         let (client, clock) = client_of(&ensemble).await;
-        let (lock, shared) = (Lock::new(&client, "/lock").unwrap(), RwLock::new(&client, "/shared").unwrap());
+        let lock = Lock::new(&client, "/lock").unwrap();
+        let shared = RwLock::new(&client, "/shared").unwrap();
         let several = MultiLock::new(&client, ["/a", "/b"]).unwrap();
         let [one, two] =
             [1, 2].map(|permits| Semaphore::new(&client, format!("/{permits}"), permits).unwrap());
         let guards = [lock.acquire().await, shared.read().await, one.acquire().await, two.acquire().await];
-        let (guards, all) = (guards.map(Result::unwrap), several.acquire().await.unwrap());
+        let guards = guards.map(Result::unwrap);
+        let all = several.acquire().await.unwrap();
         assert!(lock.try_acquire().await.is_err());
         client.delete(all.guards()[1].path()).await.unwrap();
         all.lost().await;
@@ -97,7 +100,8 @@ fn request_behind_a_lost_guard_of_its_own_client_is_an_error() {
 
 #[test]
 fn copies_that_are_used_after_an_expiry_warn_once_but_not_after_a_close() {
-    let (log, ensemble) = (CapturedLog::start(), LocalEnsemble::start(1).unwrap());
+    let log = CapturedLog::start();
+    let ensemble = LocalEnsemble::start(1).unwrap();
     host().block_on(async {
         for (expires, warnings) in [(false, 0), (true, 1)] {
             let (client, _) = client_of(&ensemble).await;
@@ -120,13 +124,15 @@ fn copies_that_are_used_after_an_expiry_warn_once_but_not_after_a_close() {
 #[test]
 fn open_that_returns_an_expired_client_is_reported_once_and_called_until_it_has_a_new_one() {
     const TEXT: &str = "`open` must create a new client";
-    let (log, ensemble) = (CapturedLog::start(), Arc::new(LocalEnsemble::start(1).unwrap()));
+    let log = CapturedLog::start();
+    let ensemble = Arc::new(LocalEnsemble::start(1).unwrap());
     host().block_on(async {
         let (expired, _) = client_of(&ensemble).await;
         ensemble.expire_session(&expired).await.unwrap();
         expired.session_lost().await;
         let open = || {
-            let (ensemble, mut stale) = (Arc::clone(&ensemble), vec![expired.clone(); 3]);
+            let ensemble = Arc::clone(&ensemble);
+            let mut stale = vec![expired.clone(); 3];
             move || ready(stale.pop().map_or_else(|| ensemble.client(), Ok))
         };
         across_sessions(open(), |client| client.sync()).await.unwrap().unwrap();
@@ -140,7 +146,8 @@ fn open_that_returns_an_expired_client_is_reported_once_and_called_until_it_has_
 
 #[test]
 fn service_and_registration_log_the_error_that_ends_them() {
-    let (log, dir) = (CapturedLog::start(), Dir::new("logs-its-end"));
+    let log = CapturedLog::start();
+    let dir = Dir::new("logs-its-end");
     host().block_on(async {
         let service = ServiceHandle::<()>::new();
         let fails = |_| ready(Err("the database is down".into()));
@@ -167,7 +174,8 @@ fn loops_around_a_stopped_node_yield() {
 
 #[test]
 fn replica_that_a_serving_leader_cannot_reach_names_its_own_address() {
-    let (log, dir) = (CapturedLog::start(), Dir::new("blocked-port"));
+    let log = CapturedLog::start();
+    let dir = Dir::new("blocked-port");
     let [leader, open] = [(); 2].map(|()| free_address());
     // This port accepts connections, but never responds.
     let port = TcpListener::bind("127.0.0.1:0").unwrap();

@@ -29,7 +29,8 @@ async fn a_long_log_of_many_epochs_survives_a_restart(harness: &dyn Harness) -> 
 
 async fn a_long_log_can_be_truncated_and_purged(harness: &dyn Harness) -> CaseResult {
     let (storage, mut log) = store_long_log(harness).await?;
-    let (snapshot, last) = (zxid(LONG_EPOCH, 1_200), zxid(LONG_EPOCH, 2_400));
+    let snapshot = zxid(LONG_EPOCH, 1_200);
+    let last = zxid(LONG_EPOCH, 2_400);
     save(&*storage, snapshot, &snapshot_bytes(10), 10).await?;
     write(&*storage, vec![LogOp::TruncateAfter(last), LogOp::PurgeUpTo(snapshot)]).await?;
     log.retain(|entry| snapshot < entry.zxid && entry.zxid <= last);

@@ -101,7 +101,8 @@ impl Harness for Journal {
 #[async_trait]
 impl Storage for Journal {
     async fn recover(&self) -> Result<Recovered, StorageError> {
-        let (records, mut kept) = (self.disk.lock().records.clone(), Vec::new());
+        let records = self.disk.lock().records.clone();
+        let mut kept = Vec::new();
         let has_run = !records.is_empty();
         for record in records {
             match record {

@@ -251,7 +251,8 @@ impl Core {
         self.check()?;
         // A truncation or a reset may have removed some of the `kept` snapshots in the meantime.
         let oldest = {
-            let (outline, newest) = (&index.lock().outline, kept.first().copied());
+            let outline = &index.lock().outline;
+            let newest = kept.first().copied();
             kept.retain(|at| outline.has_snapshot(*at) && outline.contains(*at));
             // Purge nothing if the newest snapshot was removed: only that snapshot was certain to be intact.
             kept.last().copied().filter(|_| kept.first().copied() == newest)

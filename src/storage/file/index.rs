@@ -86,13 +86,15 @@ impl Segment {
     pub(super) fn check(&self, next_chain: u32, options: &FileStorageOptions) -> Result<Self, StorageError> {
         let mut checked = Self::new(self.number, self.start, self.chain, self.file.clone());
         let mut cursor = Cursor::new(&self.range(SEGMENT_HEADER_LEN), options);
-        let (mut tip, mut tip_chain) = (self.start, self.chain);
+        let mut tip = self.start;
+        let mut tip_chain = self.chain;
         while let Some(Record { entry, previous, chain }) = cursor.next()? {
             if previous != tip_chain || !entry.zxid.follows(tip) {
                 return Err(cursor.damage("a record does not follow the one before"));
             }
             checked.add_record(entry.zxid, checked.end, cursor.at);
-            (tip, tip_chain) = (entry.zxid, chain);
+            tip = entry.zxid;
+            tip_chain = chain;
         }
         let is_complete = Some(tip) == self.unchecked_to && tip_chain == next_chain;
         if is_complete {

@@ -158,7 +158,8 @@ impl Log {
             if at > SEGMENT_HEADER_LEN && at + len > self.options.segment_len {
                 self.flush(std::mem::take(&mut staged), chain, tip)?;
                 self.roll()?;
-                (at, seed) = (SEGMENT_HEADER_LEN, self.seed(self.active.number));
+                at = SEGMENT_HEADER_LEN;
+                seed = self.seed(self.active.number);
             }
             // This cast is lossless: a segment is at most 1 GiB long, plus one record.
             let durable = self.active.end as u32;
@@ -222,7 +223,8 @@ impl Log {
     /// Starts the next segment. The current one is already durable.
     fn roll(&mut self) -> Result<(), StorageError> {
         self.active.file.evict(self.active.allocated);
-        let (start, chain) = (self.tip, self.active.chain);
+        let start = self.tip;
+        let chain = self.active.chain;
         let (active, segment) = self.create_segment(SegmentKind::Continues, start, chain)?;
         self.active = active;
         self.index.lock().segments.push(segment);

@@ -189,8 +189,9 @@ impl FileStorage {
         if !self.is_check_due.swap(false, Ordering::Relaxed) {
             return Ok(());
         }
-        let (check, pace, is_due) =
-            (self.core.segment_check()?, self.pace.clone(), self.is_check_due.clone());
+        let check = self.core.segment_check()?;
+        let pace = self.pace.clone();
+        let is_due = self.is_check_due.clone();
         let job = move || is_due.store(!check.all_while(|| !pace.is_hurried()), Ordering::Relaxed);
         let Some(threads) = &self.threads else {
             job();
@@ -243,7 +244,9 @@ impl Storage for FileStorage {
             (Some(zxid), Some(threads)) => {
                 // A purge verifies snapshots, which may take long, so the write does not wait for it. If the purge
                 // fails, the storage is poisoned, and the next call returns the reason.
-                let (core, pace, hurry) = (self.core.clone(), self.pace.clone(), self.pace.hurry());
+                let core = self.core.clone();
+                let pace = self.pace.clone();
+                let hurry = self.pace.hurry();
                 let purge = move || {
                     // While this purge was queued, `hurry` made earlier purges skip their pauses. Drop the guard now, so that
                     // this purge frees space at the normal pace.
@@ -331,7 +334,8 @@ impl Storage for FileStorage {
         if let Some(threads) = &self.threads
             && !self.core.is_closing()
         {
-            let (core, result) = (Arc::downgrade(&self.core), Arc::clone(&self.lacks_files));
+            let core = Arc::downgrade(&self.core);
+            let result = Arc::clone(&self.lacks_files);
             let look =
                 move || result.store(core.upgrade().is_some_and(|it| it.lacks_files()), Ordering::Relaxed);
             drop(threads.post(Worker::Reads, Box::new(look)));

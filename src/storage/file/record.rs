@@ -162,7 +162,8 @@ pub(super) fn put_record(
     committed: Zxid,
     entry: &LogEntry,
 ) -> u32 {
-    let (payload, Records { buffer, long, long_len }) = (&entry.payload[..], records);
+    let payload = &entry.payload[..];
+    let Records { buffer, long, long_len } = records;
     let flags =
         if holds_zero_sector(at + HEAD_LEN as u64, payload) { PLAIN | HAS_ZERO_SECTOR } else { PLAIN };
     let mut covered = [0; COVERED_LEN];

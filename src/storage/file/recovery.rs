@@ -157,7 +157,8 @@ impl Recovery<'_> {
     /// that snapshot so that it becomes part of this history.
     fn finish_reset(&self, control: &Control, files: &Files) -> Result<(), StorageError> {
         for zxid in files.names.iter().filter_map(|name| received_zxid(name)) {
-            let (from, to) = (received_name(zxid), snapshot_name(zxid));
+            let from = received_name(zxid);
+            let to = snapshot_name(zxid);
             let first = segment_name(control.first_segment);
             if !files.names.contains(&first) {
                 continue;

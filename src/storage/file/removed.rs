@@ -51,13 +51,16 @@ impl Log {
             self.remove(&name)?;
         }
         let file = self.fs.create_new(&name).map_err(&to_error)?;
-        let (cluster, server) = (self.options.cluster, self.options.server);
+        let cluster = self.options.cluster;
+        let server = self.options.server;
         let kind = SegmentKind::Begins;
         let header = SegmentHeader { cluster, server, number: 0, kind, chain: 0, start: after };
         file.write_at(0, &header.encode()).map_err(&to_error)?;
         let ranges = self.index.lock().ranges(after);
         let seed = segment_seed(cluster, server, 0);
-        let (mut from, mut chain, mut at) = (after, 0, SEGMENT_HEADER_LEN);
+        let mut from = after;
+        let mut chain = 0;
+        let mut at = SEGMENT_HEADER_LEN;
         while from < self.tip {
             let entries = match read_ranges(ranges.iter().cloned().map(Ok), from, PIECE_LEN, &self.options) {
                 // The copy ends with the last piece that can be read completely.
@@ -72,7 +75,8 @@ impl Log {
             }
             let end = at + records.len();
             records.write_to(&*file, at).map_err(&to_error)?;
-            (from, at) = (last, end);
+            from = last;
+            at = end;
         }
         file.sync_data().map_err(&to_error)?;
         self.fs.sync_dir().map_err(&to_error)

@@ -116,7 +116,8 @@ impl SegmentReader {
         let (len, any_sector) =
             head.map_or((HEAD_LEN as u64, true), |head| (head.record_len(), !head.has_zero_sector()));
         let torn = self.has_missing_sector(at, len, any_sector)? || self.has_missing_end(at, len)?;
-        let (mut later, mut proved) = (false, false);
+        let mut later = false;
+        let mut proved = false;
         let anything = self.sweep(seed, at, &mut |position, head| {
             later |= position > at;
             proved |= u64::from(head.durable) > at;

@@ -145,9 +145,11 @@ impl SnapshotReader {
 
     /// Reads the whole file, and returns whether all checksums match.
     pub(super) fn verify(&self, uses_threads: bool) -> io::Result<bool> {
-        let (mut workers, mut parts) = (Workers::new(uses_threads), Vec::new());
+        let mut workers = Workers::new(uses_threads);
+        let mut parts = Vec::new();
         for first in (0..self.blocks()).step_by(BLOCKS_PER_JOB as usize) {
-            let (reader, end) = (self.clone(), self.blocks().min(first + BLOCKS_PER_JOB));
+            let reader = self.clone();
+            let end = self.blocks().min(first + BLOCKS_PER_JOB);
             let len = (end - first) as usize * BLOCK;
             parts.extend(workers.push(len, move || reader.checksums(first..end, |_| true)));
         }
@@ -174,7 +176,8 @@ impl SnapshotReader {
     /// Returns the checksums of these blocks, or `None` if one does not match. Calls `may_read` with the offset of each block
     /// before reading the block, and gives up if the call returns `false`.
     fn checksums(&self, blocks: Range<u64>, may_read: impl Fn(u64) -> bool) -> io::Result<Option<Vec<u8>>> {
-        let (mut sums, mut buffer) = (Vec::new(), Vec::new());
+        let mut sums = Vec::new();
+        let mut buffer = Vec::new();
         for block in blocks {
             if !may_read(block * BLOCK as u64) {
                 return Ok(None);
@@ -202,7 +205,8 @@ impl SnapshotReader {
     pub(super) fn read(&self, offset: u64, limit: usize) -> io::Result<Option<SnapshotChunk>> {
         let end = self.len.min(offset.saturating_add(limit as u64));
         let mut bytes = Vec::with_capacity((end - offset) as usize);
-        let (mut at, mut buffer) = (offset, Vec::new());
+        let mut at = offset;
+        let mut buffer = Vec::new();
         while at < end {
             let block = at / BLOCK as u64;
             let Some((found, _)) = self.block(block, &mut buffer)? else { return Ok(None) };

@@ -270,7 +270,8 @@ impl Surveyor<'_> {
             });
         if is_known {
             let mut segment = Segment::new(header.number, header.start, header.chain, file.clone());
-            (segment.end, segment.unchecked_to) = (file.len()?, Some(next.start));
+            segment.end = file.len()?;
+            segment.unchecked_to = Some(next.start);
             self.survey.segments.push(segment);
             self.survey.chain = next.chain;
         }

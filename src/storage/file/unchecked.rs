@@ -92,7 +92,8 @@ mod tests {
         let dir = parent.path().join("data");
         let mut options =
             FileStorageOptions::new(ClusterId::new(1), ServerId::new(1), IfEmpty::SyncBeforeVoting);
-        (options.segment_len, options.reserve) = (4_096, 0);
+        options.segment_len = 4_096;
+        options.reserve = 0;
         let open = || {
             let files = Arc::new(OsFileSystem::new(dir.clone()).unwrap());
             let storage = FileStorage::open_inline(files, options.clone()).unwrap();

@@ -146,7 +146,8 @@ fn limit_below_the_longest_frame_is_reported_early_and_rejected_within_twelve_se
         }
     }
 
-    let (network, lines) = (Counted(Hub::new(ClusterId::new(1)), 0.into()), Mutex::new(Vec::new()));
+    let network = Counted(Hub::new(ClusterId::new(1)), 0.into());
+    let lines = Mutex::new(Vec::new());
     let pauses = || network.1.load(Ordering::Relaxed);
     let report = |line: &str| lines.lock().push((line.starts_with("still waiting"), pauses() / 1_000));
     assert!(block_on(cases::run(&network, Duration::ZERO, &report)).is_err());

@@ -112,7 +112,8 @@ mod tests {
         for refused_first in [true, false] {
             let gone_peers = Arc::new(GonePeers::default());
             gone_peers.connected(PEER);
-            let (urgent, bulk) = (gone_peers.accepted(PEER), gone_peers.accepted(PEER));
+            let urgent = gone_peers.accepted(PEER);
+            let bulk = gone_peers.accepted(PEER);
             drop(urgent);
             if refused_first {
                 gone_peers.refused(PEER);

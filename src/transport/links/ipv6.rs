@@ -87,7 +87,8 @@ mod tests {
 
     /// Returns where a server at `address` listens. As in Linux, a port can be bound only once.
     fn listens_at(address: &str, resolved: &'static [&'static str]) -> String {
-        let (last, port) = (Arc::new(Mutex::new(String::new())), Arc::new(tokio::sync::Mutex::new(())));
+        let last = Arc::new(Mutex::new(String::new()));
+        let port = Arc::new(tokio::sync::Mutex::new(()));
         let shared = Arc::clone(&last);
         let listen = move |at: SocketAddr| {
             let bound = Arc::clone(&port).try_lock_owned().unwrap();

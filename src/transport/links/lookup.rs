@@ -48,7 +48,8 @@ mod tests {
     fn answer_that_is_too_late_for_one_attempt_serves_the_next_one_only() {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
         let _entered = runtime.enter();
-        let (mut lookup, limit) = (Lookup::default(), Duration::from_secs(3_600));
+        let mut lookup = Lookup::default();
+        let limit = Duration::from_secs(3_600);
         let (answer, slow) = oneshot::channel();
         assert!(lookup.resume_or("app:1", limit, slow.map(Result::unwrap)).now_or_never().is_none());
         answer.send(Ok(vec!["10.0.0.2:1".to_owned()])).unwrap();

@@ -46,7 +46,8 @@ impl Names {
         addresses: &Addresses,
     ) -> Result<(), String> {
         let der = certificate.ok_or("there is no certificate")?;
-        let (own, mut names) = (self.of(server), dns_names(der));
+        let own = self.of(server);
+        let mut names = dns_names(der);
         if names.iter().any(|name| name.eq_ignore_ascii_case(&own))
             || matches!(self, Self::Replicas) && covers(der, &own)
         {
@@ -61,7 +62,8 @@ impl Names {
         if hosts.iter().any(|host| is_for_host(der, is_constrained, host)) {
             return Ok(());
         }
-        let (common, wanted) = (common_name(der), hosts.first().copied().unwrap_or(&own));
+        let common = common_name(der);
+        let wanted = hosts.first().copied().unwrap_or(&own);
         if is_constrained && common.is_some() {
             return Err(format!(
                 "its CA has name constraints, so it needs {wanted:?} as a subject alternative name"
@@ -82,7 +84,8 @@ pub(super) fn is_for_host(der: &CertificateDer<'_>, is_constrained: bool, host: 
 
 /// Compares as ZooKeeper's `ZKHostnameVerifier` does: one `*` stands for any text without a dot. An address needs its exact text.
 fn matches(name: &str, host: &str) -> bool {
-    let (name, host) = (name.to_ascii_lowercase(), host.to_ascii_lowercase());
+    let name = name.to_ascii_lowercase();
+    let host = host.to_ascii_lowercase();
     match name.split_once('*').filter(|_| host.parse::<IpAddr>().is_err()) {
         Some((start, end)) => host
             .strip_prefix(start)

@@ -91,7 +91,8 @@ impl ServerSide {
         let keys = |purpose| [secret].into_iter().chain(other).map(move |it| Key::derived(it, purpose));
         let public =
             |purpose| keys(purpose).map(|key| Ok(key?.public)).collect::<Result<Vec<_>, TransportError>>();
-        let (replicas, workers) = (public(REPLICAS)?, public(WORKERS)?);
+        let replicas = public(REPLICAS)?;
+        let workers = public(WORKERS)?;
         let server = ServerConfig::builder_with_provider(crypto_provider().map_err(unusable)?)
             .with_protocol_versions(&[&TLS13])
             .map_err(unusable)?
@@ -149,7 +150,8 @@ fn trimmed(secret: &[u8]) -> &[u8] {
 
 /// Derives a private key from the replicas' secret.
 fn seed(secret: &[u8], purpose: &[u8]) -> Result<[u8; SEED_LEN], TransportError> {
-    let (secret, mut seed) = (trimmed(secret), [0; SEED_LEN]);
+    let secret = trimmed(secret);
+    let mut seed = [0; SEED_LEN];
     if secret.len() < MIN_LEN {
         return Err(TransportError::ShortSecret(secret.len()));
     } else if secret.starts_with(WORKER_PREFIX.as_bytes()) {
@@ -334,7 +336,8 @@ mod tests {
 
     #[tokio::test]
     async fn each_side_refuses_another_secret() {
-        let (right, wrong) = (configs(SECRET.as_bytes()).unwrap(), configs(&[7; 32]).unwrap());
+        let right = configs(SECRET.as_bytes()).unwrap();
+        let wrong = configs(&[7; 32]).unwrap();
         let mut trusts_but_is_wrong = right.0.clone();
         trusts_but_is_wrong.client_auth_cert_resolver = wrong.0.client_auth_cert_resolver;
         assert!(!is_heard(trusts_but_is_wrong, right.1.clone()).await);

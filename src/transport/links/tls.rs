@@ -109,7 +109,8 @@ impl Tls {
         chain: Vec<CertificateDer<'static>>,
         stream: impl Stream + 'static,
     ) -> (Box<dyn Stream>, PeerCertificate) {
-        let (trust, certificate) = (self.current.read().trust.clone(), chain.first().cloned());
+        let trust = self.current.read().trust.clone();
+        let certificate = chain.first().cloned();
         let Some((trust, (own, rest))) = trust.zip(chain.split_first()) else {
             return (Box::new(stream), PeerCertificate { certificate, is_constrained: true });
         };

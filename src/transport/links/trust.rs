@@ -72,8 +72,8 @@ impl Trust {
     ) -> Result<Arc<Self>, String> {
         let may_issue =
             |der: &&CertificateDer<'_>| Certificate::parse(der).is_some_and(|own| !own.is_end_entity());
-        let (all, issuers) =
-            (Anchors::new(authorities.iter())?, Anchors::new(authorities.iter().filter(may_issue)).ok());
+        let all = Anchors::new(authorities.iter())?;
+        let issuers = Anchors::new(authorities.iter().filter(may_issue)).ok();
         let algorithms = crypto_provider()?.signature_verification_algorithms;
         let mut hints = all.of_clients.root_hint_subjects().to_vec();
         if is_mandatory {
@@ -379,8 +379,8 @@ mod tests {
             let issued =
                 CertificateParams::default().signed_by(&KeyPair::generate().unwrap(), &listed).unwrap();
             let trust = Trust::new(vec![listed.der().clone()], true).unwrap();
-            let (name, early) =
-                (ServerName::try_from("any").unwrap(), UnixTime::since_unix_epoch(Duration::ZERO));
+            let name = ServerName::try_from("any").unwrap();
+            let early = UnixTime::since_unix_epoch(Duration::ZERO);
             let later = UnixTime::since_unix_epoch(Duration::from_secs(1_800_000_000));
             for (der, expected) in [(listed.der(), true), (issued.der(), issues)] {
                 assert_eq!(trust.verify_client_cert(der, &[], later).is_ok(), expected, "{is_ca:?}");

@@ -124,7 +124,8 @@ pub(crate) fn check_dates(chain: &[u8], now: i64) -> Result<(), String> {
     if validity.contains(now) {
         return Ok(());
     }
-    let (from, until) = (date(validity.from), date(validity.until));
+    let from = date(validity.from);
+    let until = date(validity.until);
     Err(format!("it is valid only from {from} to {until}; check the file and the clocks"))
 }
 
@@ -168,7 +169,8 @@ mod tests {
 
     #[test]
     fn short_lived_certificate_does_not_hide_that_its_authority_is_due() {
-        let (key, mut root) = (KeyPair::generate().unwrap(), CertificateParams::default());
+        let key = KeyPair::generate().unwrap();
+        let mut root = CertificateParams::default();
         let mut own = root.clone();
         root.distinguished_name.push(DnType::CommonName, "root");
         root.not_after = date_time_ymd(2030, 1, 20);

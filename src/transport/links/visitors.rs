@@ -62,11 +62,12 @@ mod tests {
     #[tokio::test]
     async fn worker_is_heard_only_as_a_client() {
         let listener = listen(([127, 0, 0, 1], 0).into()).unwrap();
-        let (address, tls) =
-            (listener.local_addr().unwrap().to_string(), Tls::with_secret(&[7; 32], None).ok());
+        let address = listener.local_addr().unwrap().to_string();
+        let tls = Tls::with_secret(&[7; 32], None).ok();
         let network = std::sync::Arc::new(TcpNetwork);
         let endpoint = Endpoint { network, tls, is_loopback_only: true, limits: TcpLimits::default() };
-        let (port, (sender, visits)) = (Port::open(endpoint, incoming(listener)), std::sync::mpsc::channel());
+        let port = Port::open(endpoint, incoming(listener));
+        let (sender, visits) = std::sync::mpsc::channel();
         port.answer_calls(Some);
         port.receive_visitors(move |visit, _, _| sender.send(visit).unwrap());
         let worker = CallerSide::new(worker_secret([7; 32]).unwrap().as_bytes()).unwrap();

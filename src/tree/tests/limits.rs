@@ -47,7 +47,8 @@ fn read_multi_limits_the_size_of_all_results_but_single_reads_are_unlimited() {
     leader.create("/p");
     leader.write(&create_with("/p/forty", "a text of forty bytes, no more, no less.")).unwrap();
     leader.write(&create("/p/ephemeral", CreateMode::EPHEMERAL)).unwrap();
-    let (path, child) = (RequestPath::from("/p"), RequestPath::from("/p/forty"));
+    let path = RequestPath::from("/p");
+    let child = RequestPath::from("/p/forty");
     // Sizes: "forty" and "ephemeral" have 14 letters together, "world:anyone" 11, "/p/ephemeral" 12.
     for (read, bytes) in [
         (Read::Get { path: child }, 40),

@@ -28,7 +28,8 @@ fn few_very_long_names_are_cheap_to_list_and_end_a_page_early() {
 
 #[test]
 fn long_child_list_is_cheap_to_read_and_complete() {
-    let (mut leader, all) = (TestLeader::new(), Read::Children { path: "/p".into() });
+    let mut leader = TestLeader::new();
+    let all = Read::Children { path: "/p".into() };
     let one_by_one = Read::ChildrenPage { path: "/p".into(), after: None, limit: u32::MAX };
     leader.create("/p");
     for number in 0..3_000 {

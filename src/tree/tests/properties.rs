@@ -166,7 +166,8 @@ fn run(steps: &[Step], depth: usize) -> (Tree, Vec<Change>) {
     let mut outstanding = OutstandingChanges::new();
     let mut model = Model::new();
     let mut pending = std::collections::VecDeque::new();
-    let (mut changes, mut replica_changes) = (Vec::new(), Vec::new());
+    let mut changes = Vec::new();
+    let mut replica_changes = Vec::new();
     for (step, counter) in steps.iter().zip(1..) {
         let time = WallTime::from_millis(i64::from(counter) * 20);
         for decision in decide(&tree, &mut outstanding, &mut model, zxid(counter), time, step) {

@@ -212,7 +212,8 @@ proptest! {
 
 /// Creates `/app`, which only the returned caller may use, and the open node for its quota.
 fn with_protected_app() -> (TestLeader, Caller) {
-    let (mut leader, ann) = (TestLeader::new(), digest_caller(8, "ann:hash"));
+    let mut leader = TestLeader::new();
+    let ann = digest_caller(8, "ann:hash");
     leader.create("/app");
     leader.write_as(&ann, &set_acl("/app", Acl::creator_only())).unwrap();
     leader.create("/zookeeper/quota/app");
@@ -254,7 +255,8 @@ fn quota_of_a_missing_node_needs_the_admin_permission_of_the_nearest_ancestor() 
 fn quota_of_an_open_node_needs_the_admin_permission_of_all_its_descendants() {
     // With many nodes, the ACLs are checked before any node is visited.
     for (top, others) in [("", 0), ("/open", 0), ("/open", 50)] {
-        let (mut leader, ann) = (TestLeader::new(), digest_caller(8, "ann:hash"));
+        let mut leader = TestLeader::new();
+        let ann = digest_caller(8, "ann:hash");
         for path in ["/open", "/open/a", "/open/a/protected", "/zookeeper/quota/open"] {
             leader.create(path);
         }

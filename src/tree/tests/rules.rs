@@ -9,7 +9,8 @@ fn stat_after_create_and_set_is_the_same_as_in_zookeeper() {
     let Ok(WriteResult::Created { path, stat }) = leader.write(&create_with("/zkPro", "myData")) else {
         panic!()
     };
-    let (created, born) = (leader.zxid, leader.time);
+    let created = leader.zxid;
+    let born = leader.time;
     let expected = Stat {
         czxid: created,
         mzxid: created,
@@ -362,7 +363,8 @@ fn transaction_that_does_not_fit_the_tree_changes_nothing() {
     leader.create("/a");
     leader.create("/a/b");
     leader.write(&create("/e", CreateMode::EPHEMERAL)).unwrap();
-    let (digest, changes) = (leader.tree.digest(), leader.changes.len());
+    let digest = leader.tree.digest();
+    let changes = leader.changes.len();
     let made = |path: &str| Txn::Create {
         path: super::path(path),
         data: None,
@@ -444,7 +446,8 @@ fn missing_data_differs_from_empty_data() {
     leader.create("/a");
     assert_eq!(data(&leader), Some(Bytes::new()));
     let digest = leader.tree.digest();
-    let (zxid, time) = (leader.zxid, leader.time);
+    let zxid = leader.zxid;
+    let time = leader.time;
     let txn = Txn::SetData { path: path("/a"), data: None, version: 0 };
     leader.tree.apply(zxid, session(7), time, &txn, &mut leader.changes).unwrap();
     assert_eq!(data(&leader), None);

@@ -94,7 +94,8 @@ fn snapshot_of_a_mostly_vacant_tree_takes_several_short_steps() {
     }
     leader.write(&delete_tree("/many", 200_000)).unwrap();
     leader.tree.begin_snapshot();
-    let (mut records, mut steps) = (BytesMut::new(), 1);
+    let mut records = BytesMut::new();
+    let mut steps = 1;
     while !leader.tree.write_snapshot(&mut records, 1 << 20) {
         steps += 1;
     }
@@ -134,10 +135,12 @@ fn data_of_any_length_replaces_any_other_while_a_snapshot_keeps_the_old() {
         let apply = |tree: &mut Tree, txn| {
             tree.apply(zxid(1), session(1), WallTime::default(), &txn, &mut Vec::new())
         };
-        let (acl, lifetime) = (Acl::open(), crate::types::Lifetime::Persistent);
+        let acl = Acl::open();
+        let lifetime = crate::types::Lifetime::Persistent;
         apply(&mut tree, Txn::Create { path: path.clone(), data: data(first, 0), acl, lifetime }).unwrap();
         for (version, len) in [(1, second), (2, first)] {
-            let (old, new) = (contents(&tree), data(len, version as u8));
+            let old = contents(&tree);
+            let new = data(len, version as u8);
             tree.begin_snapshot();
             apply(&mut tree, Txn::SetData { path: path.clone(), data: new.clone(), version }).unwrap();
             assert_eq!((tree.data("/node"), tree.lookup("/node").unwrap().0.version), (new, version));
@@ -203,7 +206,8 @@ mod forged {
     #[test]
     fn nodes_that_do_not_form_a_tree_are_refused() {
         let root = || (0, node(u32::MAX, "", 0));
-        let (mut ephemeral, mut foreign) = (node(0, "a", 2), node(0, "a", 2));
+        let mut ephemeral = node(0, "a", 2);
+        let mut foreign = node(0, "a", 2);
         ephemeral.extra_mut().kind = Kind::Ephemeral(session(1));
         foreign.acl = AclId(4);
         assert!(why(vec![]).contains("no root"));

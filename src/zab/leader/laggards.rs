@@ -15,7 +15,8 @@ impl Leader {
     /// A live but slow learner costs little and gets a long timeout: its disk may be slow, and if the disk hangs, the
     /// learner leaves by itself. A timeout is still needed, because the leader cannot purge log entries that the learner still needs.
     pub(super) fn drop_laggards(&mut self, core: &mut Core) {
-        let (now, own) = (core.now, core.timeouts());
+        let now = core.now;
+        let own = core.timeouts();
         let late = |learner: &LearnerLink| {
             let init = own.max(learner.joined().timeouts).init;
             let longest = init.saturating_mul(STALLED_TIMEOUTS) + learner.link.transfer_time();

@@ -119,7 +119,8 @@ impl Copies {
         if !is_ordered || missing.gaps.len() > MAX_GAPS || missing.mark > self.last_mark {
             return Err(Broken::Outgoing);
         }
-        let (first_in_flight, next_mark) = (self.acknowledged + 1, self.last_mark + 1);
+        let first_in_flight = self.acknowledged + 1;
+        let next_mark = self.last_mark + 1;
         let sequences = missing.gaps.iter().flat_map(|(first, last)| first_in_flight.max(*first)..=*last);
         let copies = sequences.clone().map_while(|sequence| self.kept.get(self.index_of(sequence)?));
         let missing_len = copies.map(|(_, size)| size).sum();

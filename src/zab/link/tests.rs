@@ -115,7 +115,9 @@ impl<N: FnMut(&ZabMessage) -> Vec<u64>> Pair<N> {
 /// breaks, all messages must arrive.
 fn run_random(seed: u64, loss: u64, len: u64) -> Result<(), Broken> {
     let mut rng = SeededRng::seed_from_u64(seed);
-    let (mut faults, jitter, pause) = (rng.fork(), HEARTBEAT_MILLIS >> rng.below(5), 1 << rng.below(7));
+    let mut faults = rng.fork();
+    let jitter = HEARTBEAT_MILLIS >> rng.below(5);
+    let pause = 1 << rng.below(7);
     let mut pair = Pair::new(|_| {
         let copies = if faults.chance(loss, 100) { 0 } else { 1 + u64::from(faults.chance(1, 10)) };
         (0..copies).map(|_| faults.below(jitter)).collect()

@@ -30,7 +30,8 @@ fn rejecting_a_payload_resets_the_link() {
         let mut net = Net::new(3, 0, 11);
         net.form(1, &[2, 3]);
         net.commit(1, 2, &[1, 2, 3]);
-        let (now, lost) = (net.now, net.server(2).links_lost);
+        let now = net.now;
+        let lost = net.server(2).links_lost;
         net.zab(rejecting).reject(now, sid(peer), "an invalid payload".to_owned());
         net.drain(rejecting);
         net.until("the learner loses its link", |net| net.server(2).links_lost == lost + 1);

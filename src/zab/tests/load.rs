@@ -36,7 +36,8 @@ fn commit_at_once(net: &mut Net) {
 fn learner_that_applies_slowly_makes_its_leader_wait() {
     let mut net = Net::with(2, 0, 1, |config| config.chunk = 1 << 16);
     net.form(1, &[2]);
-    let (leadership, payload) = (LeadershipId::new(1), Bytes::from(vec![0; 1 << 20]));
+    let leadership = LeadershipId::new(1);
+    let payload = Bytes::from(vec![0; 1 << 20]);
     // The clock stands still, so the follower can deliver only the entries of one step.
     for _ in 0..30 {
         let zxid = net.zab(1).propose(payload.clone()).unwrap();
@@ -50,7 +51,8 @@ fn learner_that_applies_slowly_makes_its_leader_wait() {
 
 /// Proposes `count` entries of 5 kB at leader 1.
 fn propose_pages(net: &mut Net, count: usize) {
-    let (leadership, payload) = (LeadershipId::new(1), Bytes::from(vec![0; 5_000]));
+    let leadership = LeadershipId::new(1);
+    let payload = Bytes::from(vec![0; 5_000]);
     for _ in 0..count {
         let zxid = net.zab(1).propose(payload.clone()).unwrap();
         net.record_proposed(&LogEntry { zxid, leadership, payload: payload.clone() });
@@ -198,7 +200,8 @@ fn returning_follower_counts_as_behind_for_a_limited_time() {
         }
         net.follow(3, 1);
         net.until("S3 counts as behind", |net| net.zab(1).has_follower_behind());
-        let (began, mut delayed) = (net.now, None);
+        let began = net.now;
+        let mut delayed = None;
         while net.zab(1).has_follower_behind() {
             if is_slow {
                 delay_writes(&mut net, &mut delayed);
@@ -251,7 +254,8 @@ fn requests_wait_on_their_server_while_the_leader_holds_them() {
 fn leader_with_a_backlog_of_deliveries_still_processes_requests() {
     let mut net = Net::new(2, 0, 1);
     net.form(1, &[2]);
-    let (leadership, payload) = (LeadershipId::new(1), Bytes::from(vec![0; 300_000]));
+    let leadership = LeadershipId::new(1);
+    let payload = Bytes::from(vec![0; 300_000]);
     // The clock stands still, so the leader can deliver only one entry.
     for _ in 0..5 {
         let zxid = net.zab(1).propose(payload.clone()).unwrap();

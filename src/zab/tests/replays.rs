@@ -51,7 +51,8 @@ fn server_that_restarts_with_the_same_seed_joins_again() {
         net.run(Duration::from_millis(1));
         net.start(2);
         let server = net.server(2);
-        let (recovered, (_, (_, lineage))) = (server.disk.recover(), server.disk.newest_snapshot());
+        let recovered = server.disk.recover();
+        let (_, (_, lineage)) = server.disk.newest_snapshot();
         server.zab = Some(Zab::new(server.config.clone(), recovered, lineage, SeededRng::seed_from_u64(1)));
         let began = net.now;
         net.follow(2, 1);

@@ -56,7 +56,10 @@ fn lagging_learner_gets_missing_entries_from_memory_or_log() {
 fn learner_behind_a_lossy_link_is_not_sent_its_whole_backlog_again_and_again() {
     const BACKLOG: usize = 1_000;
     let synchronise = |lose| {
-        let mut net = Net::with(1, 1, 2, |config| (config.window, config.chunk) = (2 * BACKLOG, 1));
+        let mut net = Net::with(1, 1, 2, |config| {
+            config.window = 2 * BACKLOG;
+            config.chunk = 1;
+        });
         net.form(1, &[]);
         net.commit(1, BACKLOG, &[1]);
         net.keep_trace = true;

@@ -34,7 +34,9 @@ pub(crate) async fn collect(node: &Node, answers: &Answers) -> Result<Value, Bro
     for (name, report) in &replicas.reports {
         sessions.extend(report.sessions.iter().map(|session| (session.to_string(), name.as_str())));
     }
-    let (mut jobs, mut shards, mut queues) = (Vec::new(), Vec::new(), Vec::new());
+    let mut jobs = Vec::new();
+    let mut shards = Vec::new();
+    let mut queues = Vec::new();
     for (path, statuses) in by_path(&replicas, |report| &report.jobs) {
         jobs.push(job(node, path, &statuses, &sessions).await?);
     }

@@ -48,7 +48,8 @@ impl Answers {
     }
 
     fn round(&self, node: &Node, members: &Ensemble) -> Option<Round> {
-        let (now, mut last) = (node.clock().now().time, self.0.lock());
+        let now = node.clock().now().time;
+        let mut last = self.0.lock();
         if last.as_ref().is_none_or(|(began, _)| now.since(*began) >= REUSE_TIME) {
             *last = Some((now, ask_for_work(node, members)?.shared()));
         }

@@ -37,7 +37,8 @@ pub(super) async fn oldest_due(
         let look_up = move |nodes: &Nodes<'_>| {
             for (name, due) in batch {
                 let Some(added) = nodes.item_added(&name)? else { continue };
-                let (added, since) = (added.as_millis(), added.as_millis().max(due));
+                let added = added.as_millis();
+                let since = added.max(due);
                 match &oldest {
                     // The names are in the order of creation, so no later item can be older.
                     Some(older) if older.since <= added => return Ok(Search::Finished(oldest)),

@@ -34,8 +34,10 @@ fn files(dir: &Path) -> Vec<PathBuf> {
 
 #[tokio::test]
 async fn failed_backup_is_reported_and_keeps_the_earlier_ones_until_the_next_succeeds() {
-    let (admin, home) = (AdminService::new(), tempfile::tempdir().unwrap());
-    let (dir, unmounted) = (home.path().join("backups"), home.path().join("unmounted"));
+    let admin = AdminService::new();
+    let home = tempfile::tempdir().unwrap();
+    let dir = home.path().join("backups");
+    let unmounted = home.path().join("unmounted");
     fs::create_dir(&dir).unwrap();
     let schedule = BackupSchedule::new(&dir).interval(SECOND).keep(2);
     let _server = builder(&admin, 1).backups(schedule).start().await.unwrap();
@@ -56,7 +58,8 @@ async fn failed_backup_is_reported_and_keeps_the_earlier_ones_until_the_next_suc
 
 #[tokio::test]
 async fn schedule_does_not_keep_a_dropped_server_running() {
-    let (admin, dir) = (AdminService::new(), tempfile::tempdir().unwrap());
+    let admin = AdminService::new();
+    let dir = tempfile::tempdir().unwrap();
     for voters in [1, 3] {
         let schedule = BackupSchedule::new(dir.path());
         let server = builder(&admin, voters).backups(schedule).start().await.unwrap();
@@ -68,7 +71,8 @@ async fn schedule_does_not_keep_a_dropped_server_running() {
 
 #[tokio::test]
 async fn schedule_without_a_pause_a_kept_backup_or_a_directory_is_refused() {
-    let (admin, schedule) = (AdminService::new(), BackupSchedule::new("unused"));
+    let admin = AdminService::new();
+    let schedule = BackupSchedule::new("unused");
     for schedule in [schedule.clone().interval(SECOND / 2), schedule.keep(0), BackupSchedule::new("")] {
         let error = builder(&admin, 1).backups(schedule).start().await.unwrap_err();
         assert!(error.to_string().contains("`backups`"), "{error}");

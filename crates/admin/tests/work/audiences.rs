@@ -28,8 +28,11 @@ fn every_route_has_a_decision() {
 
 #[tokio::test]
 async fn by_default_no_route_shows_data_or_a_path_other_than_a_label_of_work() {
-    let (public, service) = (AdminService::new(), ServiceHandle::new());
-    let (builder, handle, private) = (builder(&public, 1), service.clone(), public.showing_nodes());
+    let public = AdminService::new();
+    let service = ServiceHandle::new();
+    let builder = builder(&public, 1);
+    let handle = service.clone();
+    let private = public.showing_nodes();
     tokio::spawn(async move { handle.run(builder, pending(), public_work).await });
     until_shown(&public, "/health/ready", &["ready\n"]).await;
     let client = service.client().unwrap();

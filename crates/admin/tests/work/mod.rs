@@ -20,8 +20,10 @@ async fn start<F>(set_up: impl FnMut(SessionScope) -> F + Send + 'static) -> (Ad
 where
     F: Future<Output = Result<(), BoxError>> + Send + 'static,
 {
-    let (admin, service) = (AdminService::new().showing_nodes(), ServiceHandle::new());
-    let (builder, handle) = (builder(&admin, 1), service.clone());
+    let admin = AdminService::new().showing_nodes();
+    let service = ServiceHandle::new();
+    let builder = builder(&admin, 1);
+    let handle = service.clone();
     tokio::spawn(async move { handle.run(builder, pending(), set_up).await });
     until_shown(&admin, "/health/ready", &["ready\n"]).await;
     (admin, service.client().unwrap())

@@ -56,8 +56,8 @@ impl Observed {
     }
 
     async fn age(&self, path: &str) -> i64 {
-        let (text, series) =
-            (self.admin.metrics().await.unwrap(), format!("work_queue_oldest_age{{path=\"{path}\"}} "));
+        let text = self.admin.metrics().await.unwrap();
+        let series = format!("work_queue_oldest_age{{path=\"{path}\"}} ");
         text.lines().find_map(|line| line.strip_prefix(&series)).unwrap().parse().unwrap()
     }
 
@@ -80,7 +80,8 @@ async fn age_grows_for_hung_and_forgotten_items_but_not_for_scheduled_ones() {
     assert_eq!(observed.age("/without-consumer").await, 300);
     assert_eq!(observed.age("/scheduled").await, 0);
 
-    let (hung, name) = (observed.first_queue_on_page().await, "entry-100-0000000000");
+    let hung = observed.first_queue_on_page().await;
+    let name = "entry-100-0000000000";
     assert_eq!(hung["oldest_due"], json!({"name": name, "since": START}));
     let claim = &hung["oldest_claim"];
     assert_eq!(
@@ -107,7 +108,8 @@ async fn age_is_zero_after_the_clock_was_set_back() {
 
 #[tokio::test]
 async fn age_agrees_with_a_scan_of_all_items() {
-    let (observed, mut rng) = (Observed::start().await, SeededRng::seed_from_u64(1));
+    let observed = Observed::start().await;
+    let mut rng = SeededRng::seed_from_u64(1);
     drop(observed.queue("/queue").consumer());
     observed.client.create("/queue/entries/entry-of-another-program", "").with_parents().await.unwrap();
     // Each item's path, and since when it is due.

@@ -117,7 +117,8 @@ pub(super) fn search<M: Model>(model: &mut M, limit: u64) -> ModelReport {
     // index into the parent's list of events).
     let mut origins: Vec<(u32, u8)> = vec![(0, 0)];
     let mut frontier = VecDeque::from([(0_u32, 0_u32, Packed::new(&initial))]);
-    let (mut state, mut events) = (Vec::new(), Vec::new());
+    let mut state = Vec::new();
+    let mut events = Vec::new();
     let mut recovered = Seen::new();
     while let Some((number, depth, packed)) = frontier.pop_front() {
         report.depth = report.depth.max(depth);
@@ -207,13 +208,15 @@ impl Packed {
 
     fn unpack(&self, into: &mut Vec<u32>) {
         into.clear();
-        let (mut number, mut shift) = (0, 0);
+        let mut number = 0;
+        let mut shift = 0;
         for byte in &self.0 {
             number |= u32::from(byte & 0x7f) << shift;
             shift += 7;
             if byte & 0x80 == 0 {
                 into.push(number);
-                (number, shift) = (0, 0);
+                number = 0;
+                shift = 0;
             }
         }
     }

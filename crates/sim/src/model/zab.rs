@@ -163,7 +163,8 @@ impl<'a> ZabModel<'a> {
             || step.established.is_some()
             || step.entered.is_some()
             || !step.applied.is_empty();
-        let (before, after) = (self.replicas.state(before), self.replicas.state(step.next));
+        let before = self.replicas.state(before);
+        let after = self.replicas.state(step.next);
         if changes_ghost {
             let mut ghost = self.ghosts.get(get(state, ghost_index)).clone();
             if let Some((zxid, payload)) = &step.proposed

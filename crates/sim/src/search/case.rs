@@ -147,7 +147,8 @@ impl Default for Case {
 impl fmt::Display for Case {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let values = |case| serde_json::to_value(case).map_err(|_| fmt::Error);
-        let (mut own, defaults) = (values(self)?, values(&Self::default())?);
+        let mut own = values(self)?;
+        let defaults = values(&Self::default())?;
         if let (Value::Object(own), Value::Object(defaults)) = (&mut own, &defaults) {
             remove_defaults(own, defaults);
         }

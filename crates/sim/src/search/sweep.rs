@@ -150,7 +150,8 @@ impl Sweep {
                 });
             }
             SweepPoint::Frame(at, fault) => {
-                let (weak, crashed_sender) = (world.weak(), Arc::clone(&crashed_sender));
+                let weak = world.weak();
+                let crashed_sender = Arc::clone(&crashed_sender);
                 world.network().plan_fault(at, fault, move |server| {
                     *crashed_sender.lock() = Some(server);
                     if let Some(world) = weak.upgrade() {

@@ -49,9 +49,12 @@ impl World {
 
     fn boxed_worker(&self, name: &str, work: Arc<Work>) -> Host {
         let work = supervised(self, name.to_owned(), work);
-        let (world, servers) = (self.weak(), crate::world::host::connection_string(self));
+        let world = self.weak();
+        let servers = crate::world::host::connection_string(self);
         self.host(name, move |_| {
-            let (world, servers, work) = (world.clone(), servers.clone(), Arc::clone(&work));
+            let world = world.clone();
+            let servers = servers.clone();
+            let work = Arc::clone(&work);
             let connect = move || connect_worker(world.clone(), servers.clone());
             across_sessions(connect, move |client| work(client)).map(Result::flatten)
         })
@@ -116,8 +119,10 @@ impl Process {
 
 /// Handles the result of `work` at once, because the process may be killed while it closes its session.
 fn supervised(world: &World, host: String, work: Arc<Work>) -> Arc<Work> {
-    let (checker, executor) = (world.inner().checker().clone(), world.inner().executor().clone());
-    let (timeline, chaos) = (world.inner().timeline.clone(), world.inner().chaos.clone());
+    let checker = world.inner().checker().clone();
+    let executor = world.inner().executor().clone();
+    let timeline = world.inner().timeline.clone();
+    let chaos = world.inner().chaos.clone();
     let shared = Arc::new((checker, executor, timeline, chaos, host, work, AtomicBool::new(false)));
     Arc::new(move |client| {
         let shared = Arc::clone(&shared);

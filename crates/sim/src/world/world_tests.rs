@@ -160,7 +160,8 @@ fn server_stops_after_long_disk_hang_and_restarts_with_its_data() {
 #[test]
 fn leader_replaces_corrupt_snapshot_that_a_learner_needs() {
     let mut config = WorldConfig::default();
-    (config.limits.snapshot_every, config.limits.log_window) = (20, 4);
+    config.limits.snapshot_every = 20;
+    config.limits.log_window = 4;
     let world = World::with(7, config);
     world
         .run(async {
@@ -248,8 +249,8 @@ fn client_of_an_isolated_server_is_disconnected_before_its_lock_is_released() {
         .run(async {
             let leader = world.leader().await.id();
             let cut_off = world.servers().into_iter().find(|server| server.id() != leader).unwrap();
-            let (process, rival) =
-                (world.process(), world.process().client_of(&[leader], world.client_options()));
+            let process = world.process();
+            let rival = world.process().client_of(&[leader], world.client_options());
             let options = ClientOptions { session_timeout: Duration::from_secs(5), ..world.client_options() };
             let holder = process.client_of(&[cut_off.id()], options);
             holder.create("/lock", "").ephemeral().await.unwrap();

@@ -26,7 +26,8 @@ pub(super) fn verify(
     let fields = parse(token).ok_or("its response is not a valid DIGEST-MD5 response")?;
     let field = |name: &str| fields.get(name).map(String::as_str);
     let needed = |name| field(name).ok_or_else(|| format!("its response has no {name} field"));
-    let (user, response) = (needed("username")?, needed("response")?);
+    let user = needed("username")?;
+    let response = needed("response")?;
     if field("nonce") != Some(nonce) || field("nc") != Some(FIRST) {
         return Err(format!(
             "its response for {user:?} answers a different challenge, so it may be a replay"
@@ -72,8 +73,9 @@ impl DigestResponse {
     #[must_use]
     pub fn new(challenge: &[u8], user: &str, password: &str, random: [u8; 32]) -> Option<Self> {
         let fields = parse(challenge)?;
-        let (nonce, realm, cnonce) =
-            (fields.get("nonce")?, fields.get("realm").map_or("", String::as_str), &hex::encode(random));
+        let nonce = fields.get("nonce")?;
+        let realm = fields.get("realm").map_or("", String::as_str);
+        let cnonce = &hex::encode(random);
         let exchange = Exchange { user, password, realm, nonce, cnonce, uri: URI, authzid: None };
         let [user, realm, nonce] =
             [user, realm, nonce].map(|text| text.replace('\\', r"\\").replace('"', r#"\""#));
@@ -138,10 +140,12 @@ fn latin_1_if_possible(text: &str) -> Vec<u8> {
 
 /// Parses `name=value,name="value"`. No name may appear twice.
 fn parse(token: &[u8]) -> Option<BTreeMap<String, String>> {
-    let (mut rest, mut fields) =
-        (str::from_utf8(token).ok().filter(|text| text.len() <= MAX_LEN)?, BTreeMap::new());
+    let mut rest = str::from_utf8(token).ok().filter(|text| text.len() <= MAX_LEN)?;
+    let mut fields = BTreeMap::new();
     while let Some((name, after)) = rest.split_once('=') {
-        let (mut value, mut is_quoted, mut characters) = (String::new(), false, after.chars());
+        let mut value = String::new();
+        let mut is_quoted = false;
+        let mut characters = after.chars();
         while let Some(character) = characters.next().filter(|character| is_quoted || *character != ',') {
             match character {
                 '"' => is_quoted = !is_quoted,
@@ -175,8 +179,10 @@ mod tests {
     /// The exchange in section 4 of RFC 2831.
     #[test]
     fn hashes_are_those_of_the_rfc() {
-        let (realm, uri) = ("elwood.innosoft.com", "imap/elwood.innosoft.com");
-        let (nonce, cnonce) = ("OA6MG9tEQGm2hh", "OA6MHXh6VqTrRk");
+        let realm = "elwood.innosoft.com";
+        let uri = "imap/elwood.innosoft.com";
+        let nonce = "OA6MG9tEQGm2hh";
+        let cnonce = "OA6MHXh6VqTrRk";
         let exchange =
             Exchange { user: "chris", password: "secret", realm, nonce, cnonce, uri, authzid: None };
         assert_eq!(exchange.hash("AUTHENTICATE", latin_1_if_possible), "d388dad90d4bbd760a152321f2143af7");

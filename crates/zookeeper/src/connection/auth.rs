@@ -65,7 +65,8 @@ impl Auth {
     }
 
     fn handle_packet(&mut self, packet: &AuthPacket, super_digest: Option<&str>) -> Translation {
-        let (default, shared) = (Access::default(), self.access.clone());
+        let default = Access::default();
+        let shared = self.access.clone();
         let access = shared.as_deref().unwrap_or(&default);
         let credentials = packet.auth.as_deref().unwrap_or_default();
         let is_accepted = match &*packet.scheme {

@@ -295,7 +295,8 @@ mod tests {
     #[test]
     fn full_list_of_members_replaces_the_list_of_leaving_servers() {
         let removed = |members: Option<&str>| {
-            let (leaving, members) = (Some("2".into()), members.map(Into::into));
+            let leaving = Some("2".into());
+            let members = members.map(Into::into);
             member_change(&ReconfigRequest { joining: None, leaving, members, current: -1 }).unwrap().remove
         };
         assert_eq!(removed(None).len(), 1);

@@ -149,7 +149,8 @@ mod tests {
     fn long_bodies_are_encoded_in_pieces_while_they_are_sent() {
         let names: ChildNames = (0..20_000).map(|child| format!("child-{child}")).collect();
         let data: Bytes = (0..200_000_u32).map(|index| index.to_be_bytes()[3]).collect();
-        let (stat, error) = (stat(), ErrorResponse { err: 3 });
+        let stat = stat();
+        let error = ErrorResponse { err: 3 };
 
         let mut expected = BytesMut::new();
         encode_frame(&mut expected, |output| {

@@ -140,7 +140,8 @@ impl Database {
                 // Old versions of ZooKeeper wrote -1, which stands for the parent's `cversion` plus one.
                 let created = if created == -1 { parent.cversion.wrapping_add(1) } else { created };
                 if created > parent.cversion {
-                    (parent.cversion, parent.pzxid) = (created, zxid);
+                    parent.cversion = created;
+                    parent.pzxid = zxid;
                 }
                 let stat = Stat {
                     czxid: zxid,
@@ -162,13 +163,16 @@ impl Database {
             Change::SetData { path, data, version } => {
                 if let Some(node) = self.node_mut(&path) {
                     node.data = data;
-                    (node.stat.version, node.stat.mzxid, node.stat.mtime) = (version, zxid, time);
+                    node.stat.version = version;
+                    node.stat.mzxid = zxid;
+                    node.stat.mtime = time;
                 }
             }
             Change::SetAcl { path, acl, version } => {
                 let acl = self.share(acl);
                 if let Some(node) = self.node_mut(&path) {
-                    (node.acl, node.stat.aversion) = (Some(acl), version);
+                    node.acl = Some(acl);
+                    node.stat.aversion = version;
                 }
             }
             Change::Multi(changes) => {

@@ -25,7 +25,8 @@ pub(super) struct Loaded {
 
 /// Loads the newest intact snapshot, and applies the log after it.
 pub(super) fn load(data_dir: &Path, log_dir: &Path) -> Result<Loaded, ReadError> {
-    let (snapshots, logs) = (version_dir(data_dir), version_dir(log_dir));
+    let snapshots = version_dir(data_dir);
+    let logs = version_dir(log_dir);
     let mut damaged_snapshots = Vec::new();
     let files = list(&snapshots, "snapshot")?;
     let newest = files.last().map_or(Zxid::ZERO, |(start, _)| *start);
@@ -100,7 +101,8 @@ fn replay(
     let mut logs = list(dir, "log")?;
     // Start with the last log file that begins at or before `start`, because that file may also contain later transactions.
     let first = logs.partition_point(|(zxid, _)| *zxid <= start).saturating_sub(1);
-    let (mut previous, mut last) = (start, None);
+    let mut previous = start;
+    let mut last = None;
     for (_, file) in logs.split_off(first) {
         let input = BufReader::new(File::open(&file).map_err(ReadError::io(&file))?);
         let Some(mut log) = LogReader::open(input).map_err(|error| damaged(&file, 0, error))? else {

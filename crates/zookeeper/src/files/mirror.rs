@@ -157,7 +157,8 @@ impl ZooKeeperMirror {
     }
 
     fn apply(&mut self, transaction: Transaction) -> io::Result<()> {
-        let (zxid, last) = (transaction.zxid, self.last_zxid);
+        let zxid = transaction.zxid;
+        let last = self.last_zxid;
         // The snapshot may already include this transaction.
         if zxid <= last {
             return Ok(());
@@ -165,7 +166,8 @@ impl ZooKeeperMirror {
         if !zxid.follows(last) {
             return Err(invalid(format!("it skipped transactions between {last} and {zxid}")));
         }
-        (self.last_zxid, self.digest) = (zxid, transaction.digest);
+        self.last_zxid = zxid;
+        self.digest = transaction.digest;
         self.database.apply(transaction);
         Ok(())
     }

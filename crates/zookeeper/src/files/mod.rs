@@ -121,7 +121,8 @@ impl Imported {
             return Err(ReadError::NegativeZxid(last_zxid.as_u64()));
         }
         database.delete_orphans(last_zxid);
-        let (nodes, sessions) = (database.nodes().len(), database.sessions().len());
+        let nodes = database.nodes().len();
+        let sessions = database.sessions().len();
         // quorate treats the whole import as one transaction. That transaction gets the first zxid of the epoch that follows
         // ZooKeeper's last epoch.
         let epoch = last_zxid.epoch().next().unwrap_or(last_zxid.epoch());

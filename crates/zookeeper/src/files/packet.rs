@@ -41,7 +41,8 @@ impl Packet {
         if !(Self::REQUEST..=Self::INFORM_AND_ACTIVATE).contains(&kind) {
             return Err(invalid(format!("{kind:#x} is not a known ZooKeeper packet type")));
         }
-        let (zxid, data) = (source.fixed()?, source.buffer()?.unwrap_or_default());
+        let zxid = source.fixed()?;
+        let data = source.buffer()?.unwrap_or_default();
         // The last field lists the client's identities in a forwarded request. Packets from a leader list no
         // identities.
         if source.fixed::<i32>()? > 0 {

@@ -79,7 +79,8 @@ fn read_acl(source: &mut Source<impl Read>) -> io::Result<Acl> {
     let mut entries = Vec::new();
     for _ in 0..source.fixed::<i32>()? {
         let permissions = Permissions::from_bits(source.fixed::<i32>()?.cast_unsigned());
-        let (scheme, id) = (source.text()?, source.text()?);
+        let scheme = source.text()?;
+        let id = source.text()?;
         entries.push(AclEntry { permissions, identity: Identity::new(&scheme, &id) });
     }
     Ok(Acl::new(entries))

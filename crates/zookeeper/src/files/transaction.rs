@@ -64,7 +64,8 @@ impl Transaction {
         let mut input = Decoder::new(bytes);
         let session = Record::decode(&mut input)?;
         let _request_number = input.int()?;
-        let (zxid, time) = (Record::decode(&mut input)?, Record::decode(&mut input)?);
+        let zxid = Record::decode(&mut input)?;
+        let time = Record::decode(&mut input)?;
         let change = Change::decode(Record::decode(&mut input)?, session, &mut input)?;
         let digest = TreeDigest::decode(zxid, &mut input);
         Ok(Self { zxid, session, time, change, digest })
@@ -99,7 +100,9 @@ impl Change {
     }
 
     fn decode_create(op: OpCode, session: SessionId, input: &mut Decoder) -> Result<Self, DecodeError> {
-        let (path, data, acl) = (Record::decode(input)?, input.buffer()?, Record::decode(input)?);
+        let path = Record::decode(input)?;
+        let data = input.buffer()?;
+        let acl = Record::decode(input)?;
         let (owner, created) = match op {
             OpCode::CREATE_CONTAINER => (SessionId::from_u64(CONTAINER), input.int()?),
             OpCode::CREATE_TTL => {

@@ -90,7 +90,8 @@ impl Acceptor {
         }
         let number = registration.number();
         let identities = vec![Identity::ip(address.ip())];
-        let (server, stopping) = (Arc::clone(&self.server), Arc::clone(&self.stopping));
+        let server = Arc::clone(&self.server);
+        let stopping = Arc::clone(&self.stopping);
         let task = if is_secure {
             self.tasks.spawn(Box::pin(run_with_tls(
                 server,

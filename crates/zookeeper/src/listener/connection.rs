@@ -189,8 +189,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ConnectionTask<S> {
     }
 
     fn handle_deliveries(&mut self, context: &mut Context<'_>) -> bool {
-        let (mut any, now, before) =
-            (false, self.server.options.registry.now(), self.connection.unsent_len());
+        let mut any = false;
+        let now = self.server.options.registry.now();
+        let before = self.connection.unsent_len();
         while self.connection.unsent_len() < FULL_OUTPUT.min(before + BYTES_PER_ROUND)
             && let Some((_, deliveries)) = &mut self.node
             && let Poll::Ready(delivery) = deliveries.poll_next_unpin(context)
@@ -389,7 +390,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Future for ConnectionTask<S> {
         } else if this.connection.is_closing() {
             if !this.has_begun_closing {
                 this.has_begun_closing = true;
-                (this.node, this.delayed, this.text) = (None, None, None);
+                this.node = None;
+                this.delayed = None;
+                this.text = None;
                 this.deadline = Some(Box::pin(tokio::time::sleep(this.server.options.close_timeout)));
             }
             if this.poll_close(context).is_ready() {

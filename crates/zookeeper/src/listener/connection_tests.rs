@@ -71,7 +71,8 @@ impl TestConnection {
     }
 
     fn reply(&mut self, tag: u64, answer: Answer) {
-        let (client, zxid) = (ClientId::new(1), Zxid::ZERO);
+        let client = ClientId::new(1);
+        let zxid = Zxid::ZERO;
         self.node.outbound.deliver(Delivery::Reply(Reply { client, tag, zxid, result: Ok(answer) })).unwrap();
     }
 
@@ -85,7 +86,8 @@ impl TestConnection {
 
 /// Returns a node that does nothing, because its driver is dropped.
 fn idle_node() -> Node {
-    let (cluster, server) = (ClusterId::new(1), ServerId::new(1));
+    let cluster = ClusterId::new(1);
+    let server = ServerId::new(1);
     let config = PeerConfig::new(cluster, server, Ensemble::majority([server]), [1; 32]);
     let transport = Arc::new(Hub::new(cluster).join(server));
     let clock = Arc::new(SystemClock::new().unwrap());
@@ -209,8 +211,10 @@ async fn socket_is_read_again_when_the_node_accepts_requests() {
 
 #[tokio::test(start_paused = true)]
 async fn first_bytes_do_not_extend_the_time_for_getting_a_session() {
-    let (options, node) = (ServeOptions::default(), idle_node());
-    let (limit, address) = (options.handshake, SocketAddr::from((Ipv4Addr::LOCALHOST, 1)));
+    let options = ServeOptions::default();
+    let node = idle_node();
+    let limit = options.handshake;
+    let address = SocketAddr::from((Ipv4Addr::LOCALHOST, 1));
     let registration = options.registry.register(address, false, 0, 0).unwrap();
     let server =
         Arc::new(Server { remote: RemoteClients::new(&node), node, options, access: Arc::default() });

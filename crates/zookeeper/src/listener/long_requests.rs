@@ -35,7 +35,8 @@ mod tests {
 
     #[test]
     fn pause_is_proportional_to_the_decoding_time_and_limited() {
-        let (requests, at) = (LongRequests::default(), Time::from_millis);
+        let requests = LongRequests::default();
+        let at = Time::from_millis;
         assert_eq!(requests.pause(at(10)), None);
         requests.record(at(10), at(20));
         assert_eq!(requests.pause(at(30)), Some(Duration::from_millis(20)));

@@ -261,7 +261,8 @@ impl Registration {
     /// Records the session of a client that uses quorate's own protocol. For ZooKeeper clients, `update` does this.
     pub(super) fn set_session(&self, connected: &Connected) {
         let mut counters = self.entry.counters.lock();
-        (counters.session, counters.timeout_millis) = (connected.session, connected.timeout_millis);
+        counters.session = connected.session;
+        counters.timeout_millis = connected.timeout_millis;
         drop(counters);
         self.registry.state.lock().sessionless.remove(&self.number);
     }

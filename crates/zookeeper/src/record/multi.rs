@@ -254,7 +254,9 @@ impl MultiResult {
 
 /// Decodes the header of the next operation: its opcode and error code, or `None` at the end.
 fn next_header(input: &mut Decoder) -> Result<Option<(OpCode, i32)>, DecodeError> {
-    let (op, done, err) = (OpCode::decode(input)?, input.boolean()?, input.int()?);
+    let op = OpCode::decode(input)?;
+    let done = input.boolean()?;
+    let err = input.int()?;
     Ok(if done { None } else { Some((op, err)) })
 }
 

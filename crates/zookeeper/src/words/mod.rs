@@ -154,7 +154,8 @@ impl WordSet {
     /// Parses ZooKeeper's notation: `srvr, mntr`, or `*` for all. Unknown words are ignored, and returned as the second value.
     #[must_use]
     pub fn parse(list: &str) -> (Self, Vec<&str>) {
-        let (mut set, mut unknown) = (Self::NONE, Vec::new());
+        let mut set = Self::NONE;
+        let mut unknown = Vec::new();
         for text in list.split(',').map(str::trim).filter(|text| !text.is_empty()) {
             match text.as_bytes().try_into().ok().and_then(Word::parse) {
                 Some(word) => set = set.with(word),

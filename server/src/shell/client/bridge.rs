@@ -21,14 +21,16 @@ const DIAL_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Returns a stream that speaks ZooKeeper's protocol.
 pub(super) async fn open(server: &Operator) -> Result<Box<dyn Stream>, String> {
-    let (dialler, (near, far)) = (server.dialler().await?, duplex(BUFFER_LEN));
+    let dialler = server.dialler().await?;
+    let (near, far) = duplex(BUFFER_LEN);
     // The client sees any error as the end of its stream.
     tokio::spawn(translate(far, dialler));
     Ok(Box::new(near))
 }
 
 async fn translate(mut stream: DuplexStream, mut dialler: Box<dyn Dialler>) -> io::Result<()> {
-    let (began, mut chunk) = (Instant::now(), vec![0; BUFFER_LEN]);
+    let began = Instant::now();
+    let mut chunk = vec![0; BUFFER_LEN];
     let now = || Time::ZERO + began.elapsed();
     let mut client = ClientConnection::new(Arc::new(ConnectionOptions::default()), Vec::new());
     let mut session: Option<Connection> = None;

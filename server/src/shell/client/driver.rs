@@ -149,7 +149,8 @@ impl Driver {
                 let Some(server) = self.settings.servers.get(index).cloned() else { continue };
                 self.wire.start_connection(millis(self.settings.session_timeout), self.settings.read_only);
                 let connect_request = self.wire.output().split();
-                let (connect_timeout, security) = (self.connect_timeout(), self.settings.security.clone());
+                let connect_timeout = self.connect_timeout();
+                let security = self.settings.security.clone();
                 let connected = match self
                     .queue_requests_during(timeout(
                         connect_timeout,
@@ -357,7 +358,8 @@ async fn handshake(
     connect_request: &[u8],
 ) -> io::Result<(Box<dyn Stream>, Frames, Option<Bytes>)> {
     let open = async |security: &ClientSecurity| {
-        let (mut stream, mut frames) = (security.connect(server).await?, Frames::new(MAX_FRAME_LEN));
+        let mut stream = security.connect(server).await?;
+        let mut frames = Frames::new(MAX_FRAME_LEN);
         let response = send_and_receive(&mut *stream, &mut frames, connect_request).await?;
         Ok::<_, io::Error>((stream, frames, response))
     };

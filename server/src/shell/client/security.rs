@@ -150,8 +150,8 @@ fn tls(trusted: &Store, own: Option<&Stores>) -> Result<Arc<ClientConfig>, RunEr
 
 /// Sends a token, and returns the server's. That of a refusal is empty.
 async fn exchange(stream: &mut dyn Stream, frames: &mut Frames, token: &[u8]) -> io::Result<bytes::Bytes> {
-    let (call, mut output) =
-        (RequestBody::Sasl(SaslRequest { token: Some(token.to_vec().into()) }), bytes::BytesMut::new());
+    let call = RequestBody::Sasl(SaslRequest { token: Some(token.to_vec().into()) });
+    let mut output = bytes::BytesMut::new();
     encode_frame(&mut output, |output| {
         RequestHeader { xid: 0, op: call.op() }.encode(output);
         call.encode(output);
@@ -169,7 +169,8 @@ pub(super) async fn send_and_receive(
 ) -> io::Result<bytes::Bytes> {
     stream.write_all(request).await?;
     stream.flush().await?;
-    let (mut chunk, mut is_first) = ([0; 4096], true);
+    let mut chunk = [0; 4096];
+    let mut is_first = true;
     loop {
         if let Some(frame) = frames.next_frame().map_err(io::Error::other)? {
             return Ok(frame);

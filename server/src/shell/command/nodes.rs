@@ -165,7 +165,8 @@ pub(super) fn visit(
     // List the children first, so that nothing is printed if `top` does not exist.
     let first = call.client.children(top, watch)?;
     visitor(call, top)?;
-    let (mut stack, mut listed) = (Vec::new(), Some((top.to_owned(), first.children)));
+    let mut stack = Vec::new();
+    let mut listed = Some((top.to_owned(), first.children));
     while let Some((path, names)) = listed.take() {
         let children: Vec<String> = names.iter().map(|name| child_path(&path, name)).collect();
         for child in &children {
@@ -193,7 +194,8 @@ fn list_recursively(call: &mut CommandCall<'_>, path: &str, watch: bool) -> Comm
 
 fn kind(call: &CommandCall<'_>) -> Result<CreateKind, CommandError> {
     let malformed = |text: &str| Err(CommandError::Malformed(text.to_owned()));
-    let (ephemeral, sequential) = (call.args.has("e"), call.args.has("s"));
+    let ephemeral = call.args.has("e");
+    let sequential = call.args.has("s");
     let container = call.args.has("c");
     if container && (ephemeral || sequential) {
         return malformed(
@@ -242,11 +244,10 @@ fn hex_dump(data: &[u8]) -> String {
     if data.is_empty() {
         return String::new();
     }
-    let (hex, text) = ("-".repeat(49), "-".repeat(16));
-    let (rule, columns) = (
-        format!("+--------+{hex}+{text}+"),
-        (0..16).map(|column| format!("{column:>3x}")).collect::<String>(),
-    );
+    let hex = "-".repeat(49);
+    let text = "-".repeat(16);
+    let rule = format!("+--------+{hex}+{text}+");
+    let columns = (0..16).map(|column| format!("{column:>3x}")).collect::<String>();
     let rows = data.chunks(16).enumerate().map(|(row, bytes)| {
         let digits: String = bytes.iter().map(|byte| format!(" {byte:02x}")).collect();
         let text: String =

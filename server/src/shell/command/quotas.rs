@@ -153,7 +153,8 @@ impl fmt::Display for Limits {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "count={},bytes={}", self.count, self.bytes)?;
         if self.hard_count.is_some() || self.hard_bytes.is_some() {
-            let (bytes, count) = (self.hard_bytes.unwrap_or(-1), self.hard_count.unwrap_or(-1));
+            let bytes = self.hard_bytes.unwrap_or(-1);
+            let count = self.hard_count.unwrap_or(-1);
             write!(f, "=;byteHardLimit={bytes};countHardLimit={count}")?;
         }
         Ok(())

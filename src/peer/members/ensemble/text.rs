@@ -118,7 +118,8 @@ impl Ensemble {
 /// Returns the servers with their weights, and the groups.
 fn parse_lines(text: &str, parse: LineParser) -> Result<(Ensemble, Groups), EnsembleError> {
     let mut ensemble = Ensemble::default();
-    let (mut groups, mut weights) = (Vec::new(), Vec::new());
+    let mut groups = Vec::new();
+    let mut weights = Vec::new();
     let has_content = |line: &&str| !line.is_empty() && !line.starts_with('#');
     let lines = text.lines().map(str::trim).filter(has_content);
     for line in lines.flat_map(|line| line.split(',')).map(str::trim).filter(has_content) {

@@ -92,7 +92,8 @@ impl MemberClocks {
 
     /// Returns the input of the plan.
     pub(super) fn situation(&self, roster: Roster<'_>, rules: &Rules) -> Situation {
-        let (known, running) = (roster.by_server(Heard::AtAll), roster.by_server(Heard::Recently));
+        let known = roster.by_server(Heard::AtAll);
+        let running = roster.by_server(Heard::Recently);
         // The last report of a server that has left may be from before it asked to. A server that wants to join keeps calling.
         let wants_to_join = |row: &Row<'_>| {
             rules.may_join.contains_key(&row.server)
@@ -103,7 +104,9 @@ impl MemberClocks {
             .filter(|row| row.intent.stays() && (roster.is_member(row.server) || wants_to_join(row)));
         let stopping = with_intent(&running, Intent::is_stopping);
 
-        let (mut yielding, mut overdue, mut stable) = (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
+        let mut yielding = BTreeSet::new();
+        let mut overdue = BTreeSet::new();
+        let mut stable = BTreeSet::new();
         if let Some(replace_after) = roster.settings().replace_after {
             yielding.extend(self.absent_for(VOTE_ABSENCE));
             if self.voter_stops.has_lasted(roster.now(), GRACE) {

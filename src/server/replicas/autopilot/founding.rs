@@ -151,7 +151,10 @@ impl Round<'_> {
 
     fn continue_founding(&self, founding: &BootstrapProposal) -> Step {
         // `confirmed` counts the founders that have answered and are not about to become members.
-        let (mut awaited, mut confirmed, mut wiped, mut is_stuck) = (Vec::new(), 0, 0, false);
+        let mut awaited = Vec::new();
+        let mut confirmed = 0;
+        let mut wiped = 0;
+        let mut is_stuck = false;
         for founder in &founding.founders {
             let Some(report) = self.present().find(|report| report.replica.disk == founder.disk) else {
                 // Another directory at its address shows that it was wiped.

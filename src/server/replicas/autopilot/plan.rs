@@ -260,7 +260,8 @@ mod tests {
     /// Server 1 leads, and three should vote. `staying` has the notation of [`list`].
     fn situation(members: &str, synced: &[u64], staying: &str) -> Situation {
         let staying = list(staying).into_iter().map(|(server, entry)| (server, entry.address)).collect();
-        let (leader, none) = (ServerId::new(1), BTreeSet::new());
+        let leader = ServerId::new(1);
+        let none = BTreeSet::new();
         Situation {
             members: list(members),
             voters: 3,

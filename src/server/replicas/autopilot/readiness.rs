@@ -21,7 +21,8 @@ pub(super) enum Readiness {
 }
 
 pub(super) fn readiness(roster: Roster<'_>) -> Readiness {
-    let (view, own) = (roster.view(), roster.own().server);
+    let view = roster.view();
+    let own = roster.own().server;
     if !view.is_serving {
         Readiness::NotServing
     } else if roster.is_voter(own) || !roster.replaces_voters() {

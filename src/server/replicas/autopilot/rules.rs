@@ -31,7 +31,8 @@ pub(crate) struct Rules {
 impl Rules {
     /// Returns the rules of an ensemble that was founded with this number of voters.
     pub(super) fn new(cluster: ClusterId, voters: usize) -> Self {
-        let (next_id, may_join) = (ServerId::new(1), BTreeMap::new());
+        let next_id = ServerId::new(1);
+        let may_join = BTreeMap::new();
         Self { cluster, voters, next_id, may_join, setting: Some(voters), is_set_by_call: false }
     }
 
@@ -44,7 +45,9 @@ impl Rules {
     pub(super) fn follow(&mut self, mut settings: impl Iterator<Item = Option<usize>>) {
         let Some(Some(first)) = settings.next() else { return };
         if self.setting != Some(first) && settings.all(|setting| setting == Some(first)) {
-            (self.voters, self.setting, self.is_set_by_call) = (first, Some(first), false);
+            self.voters = first;
+            self.setting = Some(first);
+            self.is_set_by_call = false;
         }
     }
 

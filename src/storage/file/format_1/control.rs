@@ -68,7 +68,8 @@ fn decode(bytes: &[u8], block: u64) -> Option<Control> {
         floor: Zxid::from_u64(fields.try_get_u64().ok()?),
         truncating: (fields.try_get_u8().ok()? != 0).then_some(Zxid::from_u64(fields.try_get_u64().ok()?)),
         maybe_lost: {
-            let (is_set, len) = (fields.try_get_u8().ok()? != 0, fields.try_get_u16().ok()?);
+            let is_set = fields.try_get_u8().ok()? != 0;
+            let len = fields.try_get_u16().ok()?;
             is_set.then_some(str::from_utf8(fields.get(..len.into())?).ok()?.to_owned())
         },
     })

@@ -34,7 +34,8 @@ impl History {
             && directory.numbered(SEGMENT).is_empty()
             && let Some((_, name)) = snapshots.last()
         {
-            let (snapshot, log) = (directory.fs.display(name), directory.fs.display(""));
+            let snapshot = directory.fs.display(name);
+            let log = directory.fs.display("");
             return Err(StorageError::LogMissing { snapshot, log });
         }
         let describe = |Damage { file, offset, what }| format!("{file}, byte {offset}: {what}");
@@ -47,7 +48,9 @@ impl History {
         };
 
         let (control, control_damage) = control::read(directory)?;
-        let (mut in_log, mut committed, mut is_tree) = (BTreeSet::new(), Zxid::ZERO, true);
+        let mut in_log = BTreeSet::new();
+        let mut committed = Zxid::ZERO;
+        let mut is_tree = true;
         let extent = log::scan(directory, &control, &mut |record| {
             if snapshots.binary_search_by_key(&record.zxid.as_u64(), |(zxid, _)| *zxid).is_ok() {
                 in_log.insert(record.zxid);
@@ -72,10 +75,13 @@ impl History {
         if let Some(start) = extent.start.filter(|start| *start > Zxid::ZERO && snapshot.is_none()) {
             let what = format!("the log starts at {start}, and there is no intact snapshot to start from");
             maybe_lost = Some(tolerate(Damage::new(snapshots.last().map_or("", |(_, name)| name), 0, what))?);
-            (snapshot, tip, committed) = (newest_intact(directory, |_| true)?, Zxid::ZERO, Zxid::ZERO);
+            snapshot = newest_intact(directory, |_| true)?;
+            tip = Zxid::ZERO;
+            committed = Zxid::ZERO;
         }
         if let Some(snapshot) = &snapshot {
-            (tip, is_tree) = (tip.max(snapshot.zxid), state::is_tree(snapshot)?);
+            tip = tip.max(snapshot.zxid);
+            is_tree = state::is_tree(snapshot)?;
         }
         // A server accepts an epoch before it logs entries of that epoch.
         let accepted =

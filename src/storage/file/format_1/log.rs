@@ -106,7 +106,9 @@ pub(super) fn scan(
             Err(_) if index > 0 && index + 1 == files.len() && segment.heads().next().is_none() => break,
             Err(what) => return Ok(extent.damaged(Damage::new(name, 0, what))),
             Ok(Header { chain, start, .. }) if index == 0 => {
-                (extent.start, extent.tip, extent.chain) = (Some(start), start, chain);
+                extent.start = Some(start);
+                extent.tip = start;
+                extent.chain = chain;
             }
             Ok(header) if (header.chain, header.start) != (extent.chain, extent.tip) => {
                 let what = format!(
@@ -125,13 +127,15 @@ pub(super) fn scan(
                 return Ok(extent.damaged(Damage::new(name, segment.end, what)));
             }
             visit(&Record { zxid: head.zxid, payload, file: name })?;
-            (extent.tip, extent.chain) = (head.zxid, chain);
+            extent.tip = head.zxid;
+            extent.chain = chain;
             segment.end += head.record_len();
         }
         if control.truncating == Some(extent.tip) {
             return Ok(extent);
         }
-        (at_end, tail) = (Damage::new(name, segment.end, ""), segment.tail());
+        at_end = Damage::new(name, segment.end, "");
+        tail = segment.tail();
     }
     let what = match tail {
         _ if extent.start.is_none() => return Ok(extent.damaged(at_end)),

@@ -99,7 +99,8 @@ fn write(old: &Directory<'_>, history: &History, new: Arc<dyn FileSystem>) -> Re
         write_snapshot(snapshot, history.is_tree, &mut log)?;
     }
     log.apply(vec![LogOp::Committed(history.committed)])?;
-    let (mut batch, mut len) = (Vec::new(), 0);
+    let mut batch = Vec::new();
+    let mut len = 0;
     history.for_each_entry(old, &mut |record| {
         let payload = if history.is_tree {
             transaction::translate(&record.payload).map_err(|what| record.unconvertible(old, what))?
@@ -122,7 +123,8 @@ fn write(old: &Directory<'_>, history: &History, new: Arc<dyn FileSystem>) -> Re
 
 /// Writes the snapshot, and makes it the start of `log`.
 fn write_snapshot(snapshot: &SnapshotFile, is_tree: bool, log: &mut Log) -> Result<(), StorageError> {
-    let (zxid, fs) = (snapshot.zxid, Arc::clone(&log.fs));
+    let zxid = snapshot.zxid;
+    let fs = Arc::clone(&log.fs);
     let name = received_name(zxid);
     let to_error = io_error(|| format!("writing {}", fs.display(&name)));
     let identity = SnapshotIdentity { cluster: log.options.cluster, server: log.options.server, zxid };

@@ -39,10 +39,12 @@ impl SnapshotFile {
         name: &str,
         zxid: Zxid,
     ) -> Result<Option<Self>, StorageError> {
-        let (path, file) = (directory.fs.display(name), directory.open(name)?);
+        let path = directory.fs.display(name);
+        let file = directory.open(name)?;
         let to_error = io_error(|| format!("reading {}", directory.fs.display(name)));
         let trailer_at = file.len().map_err(&to_error)?.saturating_sub(TRAILER_LEN as u64);
-        let (mut header, mut trailer) = ([0; HEADER_LEN], [0; TRAILER_LEN]);
+        let mut header = [0; HEADER_LEN];
+        let mut trailer = [0; TRAILER_LEN];
         file.read_at(0, &mut header).map_err(&to_error)?;
         file.read_at(trailer_at, &mut trailer).map_err(&to_error)?;
         let [cluster, server] = directory.owner();
@@ -51,7 +53,8 @@ impl SnapshotFile {
             checked(&header, MAGIC, HEADER_LEN - 4, 0)?.strip_prefix(identity.as_flattened())?;
             let mut fields =
                 checked(&trailer, END_MAGIC, TRAILER_LEN - 4, 0)?.strip_prefix(identity.as_flattened())?;
-            let (len, chain) = (fields.try_get_u64().ok()?, fields.try_get_u32().ok()?);
+            let len = fields.try_get_u64().ok()?;
+            let chain = fields.try_get_u32().ok()?;
             let end = len.checked_add(HEADER_LEN as u64 + len.div_ceil(BLOCK_LEN) * SUM_LEN)?;
             (end == trailer_at).then_some((len, chain))
         };

@@ -154,7 +154,8 @@ impl<'a> Content<'a> {
         if len > MAX_RECORD_LEN {
             return Err(self.invalid("a record is too long"));
         }
-        let (len, mut bytes) = (len as usize, Vec::new());
+        let len = len as usize;
+        let mut bytes = Vec::new();
         while bytes.len() < len {
             if self.section.1 == 0 {
                 let mut head = &self.take_raw(5)?[..];
@@ -262,15 +263,18 @@ fn take_node<'a>(from: &mut &'a [u8]) -> Option<Node<'a>> {
 /// Adds a session with its [last answer](only_answer). Its numbers are little-endian, and have fixed widths.
 fn add_session(sessions: &mut Sessions, mut record: &[u8]) -> Option<()> {
     let from = &mut record;
-    let (id, timeout) = (SessionId::from_u64(from.try_get_u64_le().ok()?), from.try_get_u32_le().ok()?);
+    let id = SessionId::from_u64(from.try_get_u64_le().ok()?);
+    let timeout = from.try_get_u32_le().ok()?;
     sessions.create(id, timeout.max(1), Password::new(take_bytes(from, 16)?.try_into().ok()?));
     if from.try_get_u8().ok()? != 0 {
         let last = from.try_get_u64_le().ok()?;
-        let (mut zxid, mut answer) = (Zxid::ZERO, Err(ErrorCode::AnswerForgotten.into()));
+        let mut zxid = Zxid::ZERO;
+        let mut answer = Err(ErrorCode::AnswerForgotten.into());
         for _ in 0..from.try_get_u64_le().ok()? {
             let found = (from.try_get_u64_le().ok()?, from.try_get_u64_le().ok()?, take_answer(from)?);
             if found.0 == last {
-                (zxid, answer) = (Zxid::from_u64(found.1), found.2);
+                zxid = Zxid::from_u64(found.1);
+                answer = found.2;
             }
         }
         sessions.record(id, only_answer(RequestId::new(last)), zxid, answer);

@@ -49,7 +49,8 @@ pub(super) async fn read_frame(stream: &mut TcpStream) -> u64 {
 #[tokio::test]
 async fn frames_go_both_ways_in_both_lanes() {
     let ports = Ports::of([ONE, TWO]);
-    let (one, two) = (ports.start(ONE), ports.start(TWO));
+    let one = ports.start(ONE);
+    let two = ports.start(TWO);
     one.send(TWO, Lane::Urgent, frame(1));
     assert_eq!(next(&two).await, (ONE, 1));
     one.send(TWO, Lane::Bulk, frame(2));
@@ -64,7 +65,8 @@ async fn frames_go_both_ways_in_both_lanes() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn each_lane_keeps_the_order_of_its_frames() {
     let ports = Ports::of([ONE, TWO]);
-    let (one, two) = (ports.start(ONE), ports.start(TWO));
+    let one = ports.start(ONE);
+    let two = ports.start(TWO);
     let mut expected = [0, 1];
     for block in 0..100 {
         for number in (block * 100..(block + 1) * 100).step_by(2) {
@@ -83,7 +85,8 @@ async fn each_lane_keeps_the_order_of_its_frames() {
 #[tokio::test]
 async fn the_largest_frame_arrives_whole() {
     let ports = Ports::of([ONE, TWO]);
-    let (one, two) = (ports.start(ONE), ports.start(TWO));
+    let one = ports.start(ONE);
+    let two = ports.start(TWO);
     let large = large_frame(codec::MAX_BODY_LEN - 16);
     one.send(TWO, Lane::Bulk, large.clone());
     let (from, arrived) = two.recv().await.unwrap();
@@ -130,7 +133,8 @@ async fn a_peer_that_restarts_at_once_on_its_port_is_reached_again() {
 async fn urgent_frames_pass_bulk_that_the_peer_does_not_read() {
     let ports = Ports::of([ONE, TWO, THREE]);
     let slow = fake_peer(&ports, TWO);
-    let (one, three) = (ports.start(ONE), ports.start(THREE));
+    let one = ports.start(ONE);
+    let three = ports.start(THREE);
     let (mut urgent, _unread) = accept_both_lanes(&slow).await;
 
     // Fill the socket buffers and the send queue.
@@ -210,7 +214,8 @@ async fn unreachable_peer_does_not_delay_others() {
     let mut config = ports.config(ONE, Security::LoopbackOnly);
     config.limits.connect = Duration::from_millis(100);
     config.peers.insert(THREE, address.to_string());
-    let (one, two) = (ports.start_with(config), ports.start(TWO));
+    let one = ports.start_with(config);
+    let two = ports.start(TWO);
     for number in 0..100 {
         one.send(THREE, Lane::Bulk, frame(number));
         one.send(TWO, Lane::Bulk, frame(number));
@@ -252,7 +257,8 @@ async fn idle_connection_sends_pings() {
 #[tokio::test]
 async fn invalid_frames_and_frames_to_unknown_servers_are_dropped() {
     let ports = Ports::of([ONE, TWO]);
-    let (one, two) = (ports.start(ONE), ports.start(TWO));
+    let one = ports.start(ONE);
+    let two = ports.start(TWO);
     let mut longer = frame(1).to_vec();
     longer.push(0);
     for bad in

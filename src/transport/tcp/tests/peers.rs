@@ -80,7 +80,8 @@ async fn unchanged_connections_stay_open_when_the_list_changes() {
 #[tokio::test]
 async fn server_is_reached_at_its_old_address_until_it_has_moved() {
     let ports = Ports::of([ONE, TWO, THREE]);
-    let (old, new) = (fake_peer(&ports, TWO), fake_peer(&ports, THREE));
+    let old = fake_peer(&ports, TWO);
+    let new = fake_peer(&ports, THREE);
     let mut config = ports.config(ONE, Security::LoopbackOnly);
     config.peers = ports.list(&[TWO]);
     config.limits.retry_min = Duration::from_millis(1);
@@ -129,7 +130,8 @@ async fn no_frame_is_lost_when_a_connection_is_replaced() {
     // `limits.ping` is also the timeout for draining the old connection. Make it long, so that a busy machine
     // loses no frames.
     let [mut first, mut second] = [ONE, TWO].map(|server| ports.config(server, Security::LoopbackOnly));
-    (first.limits.ping, second.limits.ping) = (NEVER / 2, NEVER / 2);
+    first.limits.ping = NEVER / 2;
+    second.limits.ping = NEVER / 2;
     // The receiver's queue is short, so the sender is always blocked in the middle of a frame.
     let two = ports.start_with(with_queue_limit(second, 2));
     let one = ports.start_with(first);
@@ -170,7 +172,8 @@ async fn probe_finds_out_which_server_listens_at_an_address() {
     let _two = ports.start(TWO);
     let config = ports.config(ONE, Security::LoopbackOnly);
     let addresses = ports.release();
-    let (at_two, unused) = (addresses[&TWO].to_string(), addresses[&THREE].to_string());
+    let at_two = addresses[&TWO].to_string();
+    let unused = addresses[&THREE].to_string();
     assert_eq!(config.probe(TWO, &at_two).await, Ok(()));
     assert_eq!(config.probe(THREE, &at_two).await, Err(LinkError::Refused(ConnectionRefusal::WrongServer)));
     assert!(matches!(config.probe(THREE, &unused).await, Err(LinkError::Connect(_))));

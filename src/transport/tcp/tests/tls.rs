@@ -78,7 +78,8 @@ async fn certificate_of_another_authority_is_refused() {
 
 #[tokio::test]
 async fn each_reason_for_failed_handshakes_is_logged_once() {
-    let (authority, log) = (Authority::new(), CapturedLog::start());
+    let authority = Authority::new();
+    let log = CapturedLog::start();
     let one = start(&Ports::of([ONE]), ONE, authority.server(ONE));
     let distrusting = Authority::new().server(TWO);
     let untrusted = TlsConfig { authorities: authority.0.pem().into(), ..distrusting.clone() };
@@ -190,7 +191,8 @@ async fn invalid_certificates_and_keys_are_refused_at_the_start() {
 
 #[tokio::test]
 async fn certificates_are_replaced_one_server_after_the_other() {
-    let (old, new) = (Authority::new(), Authority::new());
+    let old = Authority::new();
+    let new = Authority::new();
     let ports = Ports::of([ONE, TWO, THREE]);
     let one = start(&ports, ONE, old.server(ONE));
     let two = start(&ports, TWO, old.server(TWO));

@@ -120,7 +120,8 @@ impl Holders {
         asked: Asked,
         token: Zxid,
     ) -> Holding {
-        let (at, mut state) = (self.executor.now(), self.state.lock());
+        let at = self.executor.now();
+        let mut state = self.state.lock();
         // A revived waiter has its token from an earlier ensemble than the one that it uses now.
         let ensemble =
             state.ensembles.get(&process).copied().flatten().filter(|_| token > state.restored_after);

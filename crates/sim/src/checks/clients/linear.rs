@@ -67,7 +67,8 @@ impl<'a, M: Model> Search<'a, M> {
         }));
         events.sort_unstable();
         let events = events.into_iter().map(|(_, index, returns)| (index, returns)).collect();
-        let (done, state) = (Bits::new(calls.len()), M::State::default());
+        let done = Bits::new(calls.len());
+        let state = M::State::default();
         Self { calls, events, done, state, path: Vec::new(), seen: HashSet::new() }
     }
 

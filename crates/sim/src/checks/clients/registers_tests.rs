@@ -25,7 +25,8 @@ fn register_that_is_not_linearizable_is_named() {
 /// which is not recorded.
 fn check_world(other: impl AsyncFn(&Client)) -> Result<RegisterCounters, Failure> {
     let world = World::new(11);
-    let (client, stranger) = (world.client(), world.client());
+    let client = world.client();
+    let stranger = world.client();
     let rng = &mut SeededRng::seed_from_u64(11);
     let ran = world.run(async {
         for _ in 0..2 {

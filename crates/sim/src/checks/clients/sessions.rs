@@ -207,7 +207,8 @@ impl SessionCheckState {
                 if known.ended {
                     return Err(("SessionEnds", format!("session {session} has ended, but comes back")));
                 }
-                let (last_event, last_read) = (Zxid::ZERO, Zxid::ZERO);
+                let last_event = Zxid::ZERO;
+                let last_read = Zxid::ZERO;
                 let attached = ConnectionState { session, last_event, last_read, pending: VecDeque::new() };
                 self.attached.insert(connection, attached);
             }
@@ -232,7 +233,9 @@ impl SessionCheckState {
                 };
                 match &reply.result {
                     Ok(Answer::Written(_)) if pending.is_new_write && reply.zxid <= attached.last_read => {
-                        let (tag, zxid, shown) = (reply.tag, reply.zxid, attached.last_read);
+                        let tag = reply.tag;
+                        let zxid = reply.zxid;
+                        let shown = attached.last_read;
                         let what = format!(
                             "#{tag} was executed at {zxid}, but a read before it showed the state at {shown}"
                         );

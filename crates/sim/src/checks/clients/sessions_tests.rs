@@ -60,7 +60,8 @@ impl Script {
 /// Requests a new session, or resumes session 1.1 if `last_seen` is given.
 fn session_request(last_seen: Option<Zxid>) -> SessionRequest {
     let resume = last_seen.map(|_| (session(1), Password::new([0; 16])));
-    let (last_seen, identities) = (last_seen.unwrap_or_default(), Vec::new());
+    let last_seen = last_seen.unwrap_or_default();
+    let identities = Vec::new();
     SessionRequest { resume, timeout_millis: 1_000, last_seen, identities, accepts_read_only: false }
 }
 
@@ -73,7 +74,8 @@ fn session(counter: u32) -> SessionId {
 }
 
 fn connected(counter: u32) -> Delivery {
-    let (client, password) = (ClientId::new(1), Password::new([0; 16]));
+    let client = ClientId::new(1);
+    let password = Password::new([0; 16]);
     let session = session(counter);
     Delivery::Connected(Connected { client, session, password, timeout_millis: 1_000, resumed: false })
 }
@@ -91,7 +93,8 @@ fn write(id: u64) -> Request {
 }
 
 fn resume() -> Request {
-    let (path, mode) = ("/a".into(), WatchMode::Persistent);
+    let path = "/a".into();
+    let mode = WatchMode::Persistent;
     Request::Watch(WatchRequest::Resume { path, mode, since: at(1) })
 }
 
@@ -105,7 +108,8 @@ fn found() -> Result<Answer, ErrorCode> {
 }
 
 fn event(zxid: Zxid) -> Delivery {
-    let (kind, path) = (WatchEventKind::DataChanged, "/a".parse().unwrap());
+    let kind = WatchEventKind::DataChanged;
+    let path = "/a".parse().unwrap();
     Delivery::Watch(WatchEvent { zxid, kind, path })
 }
 

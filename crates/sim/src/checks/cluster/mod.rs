@@ -150,7 +150,8 @@ impl ServerView {
 
     /// Records that a leader has restored whatever the server had lost.
     fn synced(&mut self) {
-        (self.damaged, self.is_suspect) = (false, false);
+        self.damaged = false;
+        self.is_suspect = false;
         self.before_damage.retain(|ensemble, _| Some(*ensemble) != self.durable.membership.ensemble);
         if let Some(unmounted) = &mut self.unmounted {
             unmounted.is_outdated = true;
@@ -201,7 +202,9 @@ impl Cluster {
                 // Nothing is known about the entries before the snapshot.
                 view.durable =
                     History::recovered(recovered, &History { start: Zxid::MAX, ..History::default() });
-                (view.requested, view.compared, view.is_unknown) = (view.durable.clone(), Zxid::ZERO, false);
+                view.requested = view.durable.clone();
+                view.compared = Zxid::ZERO;
+                view.is_unknown = false;
             }
             ServerEvent::Recovered(recovered) => {
                 let pending = view.pending.take();
@@ -285,7 +288,8 @@ impl Cluster {
             }
             ServerEvent::Damaged => view.damage(),
             ServerEvent::Unmounted => {
-                let (durable, pending) = (view.durable.clone(), view.pending.take());
+                let durable = view.durable.clone();
+                let pending = view.pending.take();
                 view.unmounted =
                     Some(Box::new(Unmounted { durable, pending, damaged: view.damaged, is_outdated: false }));
                 view.damage();
@@ -295,10 +299,13 @@ impl Cluster {
                     // The disk that stood in for it is discarded.
                     view.damage();
                     let Unmounted { durable, pending, damaged, is_outdated } = *unmounted;
-                    (view.durable, view.pending, view.damaged) = (durable, pending, damaged);
+                    view.durable = durable;
+                    view.pending = pending;
+                    view.damaged = damaged;
                     view.requested = view.durable.clone();
                     if is_outdated || view.replacement.is_some() {
-                        (view.damaged, view.replacement) = (true, Some(Replacement::OlderImage));
+                        view.damaged = true;
+                        view.replacement = Some(Replacement::OlderImage);
                     }
                 }
             }
@@ -307,7 +314,8 @@ impl Cluster {
                 let image = view.image.clone().filter(|_| matches!(by, Replacement::OlderImage));
                 (view.durable, view.pending) = *image.unwrap_or_default();
                 view.requested = view.durable.clone();
-                (view.replacement, view.is_unknown) = (Some(*by), matches!(by, Replacement::Copy(_)));
+                view.replacement = Some(*by);
+                view.is_unknown = matches!(by, Replacement::Copy(_));
             }
         }
     }
@@ -494,7 +502,8 @@ mod tests {
         for (disk_state, damaged) in
             [(DiskState::Intact, false), (DiskState::MaybeLost("empty".into()), true)]
         {
-            let (mut cluster, server) = (Cluster::default(), ServerId::new(1));
+            let mut cluster = Cluster::default();
+            let server = ServerId::new(1);
             let empty = block_on(MemoryStorage::default().recover()).unwrap();
             let batch = WriteBatch { ops: vec![LogOp::CurrentEpoch(Epoch::new(1))] };
             cluster.update(server, &ServerEvent::Unmounted);
@@ -507,7 +516,9 @@ mod tests {
 
     #[test]
     fn mount_loses_what_the_other_disk_had() {
-        let (mut cluster, server, ensemble) = (Cluster::default(), ServerId::new(1), EnsembleId::new(7));
+        let mut cluster = Cluster::default();
+        let server = ServerId::new(1);
+        let ensemble = EnsembleId::new(7);
         let membership = Membership { ensemble: Some(ensemble), ..Membership::default() };
         let sync = |cluster: &mut Cluster, epoch| {
             let ops = vec![LogOp::Membership(membership.clone()), LogOp::CurrentEpoch(Epoch::new(epoch))];
@@ -530,7 +541,8 @@ mod tests {
         let sync = WriteBatch { ops: vec![LogOp::CurrentEpoch(Epoch::new(1))] };
         let synced = [ServerEvent::Writing(&sync), ServerEvent::Written];
         for (meanwhile, is_older) in [(&[][..], false), (&synced[..], true)] {
-            let (mut cluster, server) = (Cluster::default(), ServerId::new(1));
+            let mut cluster = Cluster::default();
+            let server = ServerId::new(1);
             cluster.update(server, &ServerEvent::Unmounted);
             for event in meanwhile.iter().chain(&[ServerEvent::Damaged, ServerEvent::Mounted]) {
                 cluster.update(server, event);

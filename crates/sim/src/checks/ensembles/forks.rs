@@ -78,7 +78,9 @@ impl Forks {
         match output {
             Output::Event(PeerEvent::RoleChanged { role, .. }) => {
                 known.learners.clear();
-                (known.leads, known.elected, known.is_excused) = (*role == Role::Leading, None, false);
+                known.leads = *role == Role::Leading;
+                known.elected = None;
+                known.is_excused = false;
             }
             Output::Send { message: Message::Zab(ZabMessage { link, body: Body::Join(_), .. }), .. } => {
                 known.link = Some(*link);
@@ -90,7 +92,8 @@ impl Forks {
             known.aware = aware.map(|(server, _)| *server).collect();
         }
         let Some(epoch) = begun.filter(|epoch| known.leads && known.elected != Some(*epoch)) else { return };
-        (known.elected, known.repeats_epoch) = (Some(epoch), was_begun);
+        known.elected = Some(epoch);
+        known.repeats_epoch = was_begun;
         if known.may_fork(cluster, reach, server) {
             known.is_excused = true;
             // The leader may repeat an epoch, whose first history then remains a rival.
@@ -148,7 +151,8 @@ impl Forks {
         cluster: &'a Cluster,
         server: ServerId,
     ) -> Option<(&'a ServerView, &mut Knowledge)> {
-        let (view, known) = (cluster.servers.get(&server)?, self.servers.entry(server).or_default());
+        let view = cluster.servers.get(&server)?;
+        let known = self.servers.entry(server).or_default();
         if known.exits != view.exits {
             *known = Knowledge { exits: view.exits, ..Knowledge::default() };
         }
@@ -277,7 +281,8 @@ mod tests {
 
     #[test]
     fn leader_that_needs_the_promise_of_a_known_image_is_found() {
-        let ([leader, image, intact], epoch) = ([1, 2, 3].map(ServerId::new), Epoch::new(2));
+        let [leader, image, intact] = [1, 2, 3].map(ServerId::new);
+        let epoch = Epoch::new(2);
         let at = |counter| Zxid::new(Epoch::new(1), counter);
         let mut cluster = Cluster::default();
         cluster.servers.entry(leader).or_default().requested.membership.voters =
@@ -290,7 +295,8 @@ mod tests {
             (vec![(image, at(5))], true),
             (vec![(image, at(4)), (intact, at(5))], true),
         ] {
-            let (acknowledged, learners) = ([(image, at(5))].into(), learners.into_iter().collect());
+            let acknowledged = [(image, at(5))].into();
+            let learners = learners.into_iter().collect();
             let known = Knowledge { acknowledged, learners, ..Knowledge::default() };
             let mut forks = Forks { servers: [(leader, known)].into(), ..Forks::default() };
             assert_eq!(forks.check_quorum(&cluster, leader, &begins).is_ok(), is_right);
@@ -299,7 +305,8 @@ mod tests {
 
     #[test]
     fn repeated_epoch_is_excused_only_if_no_reached_voter_knew_of_it() {
-        let (rng, [leader, absent]) = (|| SeededRng::seed_from_u64(0), [1, 2].map(ServerId::new));
+        let rng = || SeededRng::seed_from_u64(0);
+        let [leader, absent] = [1, 2].map(ServerId::new);
         let executor = Executor::new(rng(), false);
         let reach =
             Reach::new(executor.clone(), Network::new(executor, Trace::new(KeptEvents::Nothing), rng()));
@@ -317,13 +324,15 @@ mod tests {
 
     #[test]
     fn epoch_that_only_replaced_disks_knew_may_be_led_again() {
-        let (rng, leader) = (|| SeededRng::seed_from_u64(0), ServerId::new(1));
+        let rng = || SeededRng::seed_from_u64(0);
+        let leader = ServerId::new(1);
         let executor = Executor::new(rng(), false);
         let reach =
             Reach::new(executor.clone(), Network::new(executor, Trace::new(KeptEvents::Nothing), rng()));
         let mut cluster = Cluster::default();
         let view = cluster.servers.entry(leader).or_default();
-        (view.voting, view.durable.accepted) = (true, Epoch::new(4));
+        view.voting = true;
+        view.durable.accepted = Epoch::new(4);
         for (led, is_known) in [(4, true), (5, false)] {
             cluster.largest_led_epoch = Epoch::new(led);
             assert_eq!(reaches_newest_copy(&cluster, &reach, leader), is_known);

@@ -199,7 +199,8 @@ impl Ensembles {
                 Ok(())
             }
             (Reason::None, Some(rival)) => {
-                let (founder, first) = (own.founder, rival.id);
+                let founder = own.founder;
+                let first = rival.id;
                 Err(("OneEnsemble", format!("in the ensemble {id}, which S{founder} founded beside {first}")))
             }
         }

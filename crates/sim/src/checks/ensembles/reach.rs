@@ -56,12 +56,14 @@ impl Reach {
 
     /// Returns whether `server` reaches `other`, and has done so long enough to know what `other` has.
     pub(super) fn reaches(&self, server: ServerId, other: ServerId) -> bool {
-        let (now, state) = (self.executor.now(), self.state.lock());
+        let now = self.executor.now();
+        let state = self.state.lock();
         let responds = state.running.get(&other).is_some_and(|(since, disk)| {
             *since + START_TIME <= now && !disk.is_hung() && !self.executor.is_paused(Actor::Server(other))
         });
         let is_good = |(from, to)| {
-            let (faults, good) = (self.network.faults(from, to), LinkFaults::default());
+            let faults = self.network.faults(from, to);
+            let good = LinkFaults::default();
             self.network.is_connected(from, to)
                 && (faults.drop, faults.latency, faults.bytes_per_milli) == (good.drop, good.latency, 0)
                 && state.hindered.get(&from).is_none_or(|at| *at + RECOVERY_TIME <= now)

@@ -20,10 +20,12 @@ impl Script {
 
     fn with_holders_reporting_to(of_holders: Checker) -> Self {
         let rng = || SeededRng::seed_from_u64(0);
-        let (executor, checker) = (Executor::new(rng(), false), Checker::new([]));
+        let executor = Executor::new(rng(), false);
+        let checker = Checker::new([]);
         checker.disable();
         let network = Network::new(executor.clone(), Trace::new(KeptEvents::Nothing), rng());
-        let (reach, holders) = (Reach::new(executor.clone(), network), Holders::new(of_holders, executor));
+        let reach = Reach::new(executor.clone(), network);
+        let holders = Holders::new(of_holders, executor);
         let script = Self(Ensembles::new(checker, reach, holders, Coverage::new()));
         script.founds(A, Reason::Unaware);
         assert_eq!(script.writes(A, 5, 1), None);
@@ -77,7 +79,8 @@ fn second_ensemble_without_a_reason_is_found() {
 
 #[test]
 fn replaced_ensemble_that_acknowledges_a_new_write_is_found() {
-    let (script, delayed) = (Script::new(), Zxid::new(Epoch::new(5), 2));
+    let script = Script::new();
+    let delayed = Zxid::new(Epoch::new(5), 2);
     script.logs(A, delayed);
     script.founds(B, restore(0));
     assert_eq!(script.writes(B, 9, 1), None);
@@ -104,7 +107,8 @@ fn restored_ensemble_may_revive_a_contender_before_its_first_write() {
     for (reason, is_exempt) in [(restore(0), true), (Reason::None, false)] {
         let checker = Checker::new([]);
         let script = Script::with_holders_reporting_to(checker.clone());
-        let (holders, token) = (&script.0.holders, |counter| Zxid::new(Epoch::new(5), counter));
+        let holders = &script.0.holders;
+        let token = |counter| Zxid::new(Epoch::new(5), counter);
         let revived = holders.ask();
         let _old = holders.enter(0, "lock", holders.ask(), token(2));
         script.founds(B, reason);

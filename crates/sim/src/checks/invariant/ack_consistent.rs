@@ -45,7 +45,8 @@ impl Invariant for AckConsistent {
 
     fn before(&mut self, server: ServerId, event: &ServerEvent<'_>, cluster: &Cluster) -> Result<(), String> {
         let ServerEvent::Sends { to, message: Message::Zab(message) } = event else { return Ok(()) };
-        let (link, link_ends) = (message.link, (server, *to));
+        let link = message.link;
+        let link_ends = (server, *to);
         match &message.body {
             Body::Sync(SyncMode::Diff(from) | SyncMode::Truncate(from) | SyncMode::Snapshot(from)) => {
                 let replaced = self.links.remove(&link_ends).filter(|sent| sent.link == link).map(Box::new);

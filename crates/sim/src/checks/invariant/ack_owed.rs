@@ -67,7 +67,8 @@ impl Invariant for AckOwed {
                 }
                 let (owed, steps) = self.owed.entry(server).or_insert((durable, 0));
                 if *owed <= acked {
-                    (*owed, *steps) = (durable, 0);
+                    *owed = durable;
+                    *steps = 0;
                 }
                 *steps += 1;
                 if *steps > STEPS {

@@ -23,7 +23,8 @@ impl Invariant for EpochDurable {
         let (ServerEvent::Writing(batch), Some(view)) = (event, cluster.servers.get(&server)) else {
             return Ok(());
         };
-        let (mut accepted, mut current) = (view.requested.accepted, view.requested.current);
+        let mut accepted = view.requested.accepted;
+        let mut current = view.requested.current;
         for op in &batch.ops {
             match op {
                 LogOp::AcceptedEpoch(epoch) if *epoch < accepted => {

@@ -38,7 +38,8 @@ impl Invariant for ProposalConsistent {
 
     fn before(&mut self, server: ServerId, event: &ServerEvent<'_>, cluster: &Cluster) -> Result<(), String> {
         let ServerEvent::Sends { to, message: Message::Zab(message) } = event else { return Ok(()) };
-        let (link, view) = (message.link, || cluster.servers.get(&server));
+        let link = message.link;
+        let view = || cluster.servers.get(&server);
         let entries: &[LogEntry] = match &message.body {
             Body::Sync(mode) => {
                 let (SyncMode::Diff(from) | SyncMode::Truncate(from) | SyncMode::Snapshot(from)) = *mode;

@@ -209,7 +209,8 @@ impl Oracle {
             // checked as they are sent, in `output`.
             return;
         }
-        let (server, zxid) = (status.server, status.applied);
+        let server = status.server;
+        let zxid = status.applied;
         let max = self.max_requests;
         self.check(at, server, checker, |replica, reference, cluster, owners, _| {
             replica.disconnected.clear();
@@ -252,7 +253,8 @@ impl Oracle {
                     return owners.session_given(server, connected.client, connected.session);
                 }
                 Output::Deliver(_, DeliveryBatch::One(Delivery::Reply(reply))) => {
-                    let (replica, counters) = (&mut *replica, &mut *counters);
+                    let replica = &mut *replica;
+                    let counters = &mut *counters;
                     return replica.check_reply(server, reply, reference, cluster, counters);
                 }
                 Output::Deliver(client, DeliveryBatch::Events(events)) => {
@@ -472,7 +474,8 @@ impl Replica {
                         let entries = reference.between(since, self.applied).iter();
                         entries.flat_map(|entry| &entry.changes).collect()
                     };
-                    let (all, client) = (&caller.identities, reply.client);
+                    let all = &caller.identities;
+                    let client = reply.client;
                     self.watches.request_answered(
                         client,
                         (all, added),

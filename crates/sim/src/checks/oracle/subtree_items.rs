@@ -212,14 +212,16 @@ mod tests {
                 client.put("/a/b", data).await.unwrap();
                 changes.push(subtree.next().await.unwrap().unwrap());
             }
-            let (oracle, end) = (&world.inner().oracle, client.last_seen());
+            let oracle = &world.inner().oracle;
+            let end = client.last_seen();
             // Returns whether the stream is behind after these items, or `None` if one of them is wrong.
             let verdict = |earliest, items: &[&SubtreeItem]| {
                 let mut check = SubtreeItems::new("/a".parse().unwrap(), Vec::new(), earliest);
                 items.iter().try_for_each(|item| oracle.subtree_item(&mut check, item, end)).ok()?;
                 Some(oracle.is_subtree_behind(&check, end))
             };
-            let (first, second) = (&changes[0], &changes[1]);
+            let first = &changes[0];
+            let second = &changes[1];
             assert_eq!(verdict(before_child, &[&nodes, first, second]), Some(false));
             assert_eq!(verdict(before_child, &[&nodes, first]), Some(true));
             assert_eq!(verdict(before_child, &[&nodes, &SubtreeItem::Gap, &nodes]), Some(true));
@@ -249,12 +251,14 @@ mod tests {
                 mirror.wait_for(client.last_seen()).await.unwrap();
                 views.push(mirror.nodes());
             }
-            let (oracle, end) = (&world.inner().oracle, client.last_seen());
+            let oracle = &world.inner().oracle;
+            let end = client.last_seen();
             let passes = |earliest, views: &[&BTreeMap<_, _>]| {
                 let mut check = SubtreeItems::new("/a".parse().unwrap(), Vec::new(), Zxid::ZERO);
                 views.iter().all(|view| oracle.mirror_view(&mut check, view, (earliest, end)).is_ok())
             };
-            let (first, second) = (&*views[0], &*views[1]);
+            let first = &*views[0];
+            let second = &*views[1];
             let mut half = first.clone();
             half.extend(second.clone().pop_last());
             assert!(passes(Zxid::ZERO, &[first, second]));

@@ -43,7 +43,9 @@ impl Script {
         script.persists(vec![LogOp::AcceptedEpoch(epoch), LogOp::CurrentEpoch(epoch)]);
         let session = Txn::CreateSession { timeout_millis: 1_000, password: Password::new([0; 16]) };
         script.commits(1, session);
-        let (timeout_millis, last_seen, identities) = (1_000, Zxid::ZERO, Vec::new());
+        let timeout_millis = 1_000;
+        let last_seen = Zxid::ZERO;
+        let identities = Vec::new();
         let request =
             SessionRequest { resume: None, timeout_millis, last_seen, identities, accepts_read_only: false };
         script.oracle.input(A, &Input::Connect(CLIENT, request));
@@ -102,7 +104,9 @@ impl Script {
     }
 
     fn writes(&self, tag: u64, path: &str) {
-        let (path, acl, mode) = (path.into(), Acl::open(), CreateMode::PERSISTENT);
+        let path = path.into();
+        let acl = Acl::open();
+        let mode = CreateMode::PERSISTENT;
         let write = Write::Create { path, data: None, acl, mode };
         self.requests(tag, Request::Write { write, number: None });
     }
@@ -145,7 +149,9 @@ fn session_of(counter: u32) -> SessionId {
 }
 
 fn create(path: &str) -> Txn {
-    let (data, acl, lifetime) = (None, Acl::open(), Lifetime::Persistent);
+    let data = None;
+    let acl = Acl::open();
+    let lifetime = Lifetime::Persistent;
     Txn::Create { path: path.parse().unwrap(), data, acl, lifetime }
 }
 
@@ -221,7 +227,8 @@ fn replies_that_match_the_history_are_sound() {
 /// created at `path`.
 fn creates_and_replaces(path: &str) -> Script {
     let script = Script::new();
-    let (acl, mode) = (Acl::open(), CreateMode { sequential: true, ..CreateMode::PERSISTENT });
+    let acl = Acl::open();
+    let mode = CreateMode { sequential: true, ..CreateMode::PERSISTENT };
     let make = Write::Create { path: "/a/n".into(), data: None, acl: acl.clone(), mode };
     let delete = Write::DeleteTree { path: "/a".into(), limit: 5 };
     let again = Write::Create { path: "/a".into(), data: None, acl, mode: CreateMode::PERSISTENT };
@@ -245,7 +252,9 @@ fn sequence_number_counts_the_parent_before_its_multi_replaced_it() {
 fn wrong_transaction_or_unfounded_refusal_of_a_write_is_found() {
     let script = Script::new();
     script.writes(1, "/b");
-    let (path, acl, lifetime) = ("/b".parse().unwrap(), Acl::read_only(), Lifetime::Persistent);
+    let path = "/b".parse().unwrap();
+    let acl = Acl::read_only();
+    let lifetime = Lifetime::Persistent;
     script.commits(3, Txn::Create { path, data: None, acl, lifetime });
     script.replies(1, 3, created("/b", stat(3)));
     script.expect_violation("DoneAsAsked");
@@ -264,9 +273,14 @@ fn wrong_transaction_or_unfounded_refusal_of_a_write_is_found() {
 #[test]
 fn scn_64_write_that_did_not_come_through_the_owner_is_found() {
     let script = Script::new();
-    let (old, new) = ((A, CLIENT), (ServerId::new(2), ClientId::new(7)));
-    let (session, password, timeout_millis) = (session_of(1), Password::new([0; 16]), 1_000);
-    let (resume, last_seen, identities) = (Some((session, password)), Zxid::ZERO, Vec::new());
+    let old = (A, CLIENT);
+    let new = (ServerId::new(2), ClientId::new(7));
+    let session = session_of(1);
+    let password = Password::new([0; 16]);
+    let timeout_millis = 1_000;
+    let resume = Some((session, password));
+    let last_seen = Zxid::ZERO;
+    let identities = Vec::new();
     let request = SessionRequest { resume, timeout_millis, last_seen, identities, accepts_read_only: false };
     script.oracle.input(new.0, &Input::Connect(new.1, request));
     let connected = Connected { client: new.1, session, password, timeout_millis, resumed: true };
@@ -434,7 +448,8 @@ fn event_before_an_earlier_one_is_found() {
 #[test]
 fn resumed_watch_without_all_missed_events_is_found() {
     let resume = || {
-        let (path, mode) = ("/a".into(), quorate::types::WatchMode::Persistent);
+        let path = "/a".into();
+        let mode = quorate::types::WatchMode::Persistent;
         Request::Watch(WatchRequest::Resume { path, mode, since: at(2) })
     };
     for is_complete in [true, false] {
@@ -481,7 +496,10 @@ fn watch_event_for_an_unknown_client_is_found() {
 fn restored_watch_without_its_missed_event_is_found() {
     let who = Identity::new("digest", "user:x");
     let acl = Acl::new([AclEntry { permissions: Permissions::READ, identity: who.clone() }]);
-    let (data, child, persistent, recursive) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
+    let data = Vec::new();
+    let child = Vec::new();
+    let persistent = Vec::new();
+    let recursive = Vec::new();
     let restore =
         WatchRequest::Restore { since: at(1), data, exist: vec!["/a".into()], child, persistent, recursive };
     let checked = |identities: &[Identity], added| {
@@ -523,7 +541,9 @@ fn an_expiry_that_was_never_committed_is_found() {
     for is_committed in [false, true] {
         let script = Script::new();
         let check = SessionCheck::new(script.checker.clone());
-        let (resume, last_seen, identities) = (None, Zxid::ZERO, Vec::new());
+        let resume = None;
+        let last_seen = Zxid::ZERO;
+        let identities = Vec::new();
         let connection = check.connection(
             0,
             &SessionRequest {
@@ -534,7 +554,8 @@ fn an_expiry_that_was_never_committed_is_found() {
                 accepts_read_only: false,
             },
         );
-        let (session, password) = (session_of(1), Password::new([0; 16]));
+        let session = session_of(1);
+        let password = Password::new([0; 16]);
         let connected =
             Connected { client: CLIENT, session, password, timeout_millis: 1_000, resumed: false };
         check.delivered(Time::ZERO, 0, connection, &Delivery::Connected(connected));

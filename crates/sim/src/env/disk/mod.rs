@@ -246,9 +246,11 @@ impl SimDisk {
         std::mem::swap(&mut mine.sync_delay, &mut theirs.sync_delay);
         // Handles that were opened before the swap must be invalid for both disks.
         let incarnation = mine.incarnation.max(theirs.incarnation) + 1;
-        (mine.incarnation, theirs.incarnation) = (incarnation, incarnation);
+        mine.incarnation = incarnation;
+        theirs.incarnation = incarnation;
         let edits = mine.edits.max(theirs.edits) + 1;
-        (mine.edits, theirs.edits) = (edits, edits);
+        mine.edits = edits;
+        theirs.edits = edits;
         drop(theirs);
         *self.state.lock() = mine;
     }

@@ -226,7 +226,8 @@ impl NameChange {
 /// Splits a write at the boundaries of sectors.
 pub(super) fn sectors(offset: usize, bytes: &[u8]) -> Vec<(usize, Vec<u8>)> {
     let mut pieces = Vec::new();
-    let (mut at, mut rest) = (offset, bytes);
+    let mut at = offset;
+    let mut rest = bytes;
     while !rest.is_empty() {
         let (piece, more) = rest.split_at(rest.len().min(SECTOR - at % SECTOR));
         pieces.push((at, piece.to_vec()));

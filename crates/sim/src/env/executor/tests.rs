@@ -23,7 +23,8 @@ fn sleepers_wake_in_order_of_their_deadlines() {
     let executor = executor();
     let (log, write) = log();
     for millis in [30_u64, 10, 20] {
-        let (inner, write) = (executor.clone(), write.clone());
+        let inner = executor.clone();
+        let write = write.clone();
         executor.spawn(Actor::World, "sleeper", async move {
             inner.sleep(Duration::from_millis(millis)).await;
             write(&format!("{millis} at {}", inner.now()));
@@ -38,7 +39,8 @@ fn sleepers_wake_in_order_of_their_deadlines() {
 fn killed_actor_stops_and_its_handles_return_an_error() {
     let executor = executor();
     let (log, write) = log();
-    let (client, inner) = (Actor::Client(1), executor.clone());
+    let client = Actor::Client(1);
+    let inner = executor.clone();
     let handle = executor.spawn(client, "victim", {
         let write = write.clone();
         async move {
@@ -76,7 +78,8 @@ fn task_that_kills_its_own_actor_stops_at_its_next_await() {
 fn paused_actor_handles_missed_wakes_after_resume() {
     let executor = executor();
     let (log, write) = log();
-    let (client, inner) = (Actor::Client(1), executor.clone());
+    let client = Actor::Client(1);
+    let inner = executor.clone();
     executor.spawn(client, "sleeper", async move {
         inner.sleep(Duration::from_millis(10)).await;
         write(&format!("woke at {}", inner.now()));

@@ -33,7 +33,8 @@ impl TokioTimers {
         self: &Arc<Self>,
         future: F,
     ) -> impl Future<Output = F::Output> + use<F> {
-        let (timers, mut future) = (Arc::clone(self), Box::pin(future));
+        let timers = Arc::clone(self);
+        let mut future = Box::pin(future);
         poll_fn(move |context| {
             let _entered = timers.runtime.as_ref().map(Runtime::enter);
             future.as_mut().poll(context)
@@ -50,7 +51,8 @@ impl TokioTimers {
 
     /// Moves the timers to the current virtual time, and fires those that are due.
     fn advance(&self) {
-        let (mut now, current) = (self.now.lock(), self.executor.now());
+        let mut now = self.now.lock();
+        let current = self.executor.now();
         let passed = current.since(*now);
         *now = current;
         drop(now);

@@ -228,7 +228,8 @@ impl Network {
         }
         let receiver = state.inboxes.get(&to).map_or(0, |inbox| inbox.incarnation);
         let link = state.links.entry((from, to)).or_insert_with(|| Link::new(state.defaults));
-        let (faults, generation) = (link.faults, link.generation);
+        let faults = link.faults;
+        let generation = link.generation;
         state.counters.sent += 1;
         state.counters.bytes += bytes.len() as u64;
         let fault =
@@ -344,7 +345,8 @@ impl Network {
         state.counters.in_flight -= 1;
         let Frame { from, to, hash, .. } = frame;
         let link = state.link(from, to);
-        let (generation, faults) = (link.generation, link.faults);
+        let generation = link.generation;
+        let faults = link.faults;
         let fate = if generation != frame.generation {
             Fate::Cut
         } else {

@@ -25,7 +25,8 @@ fn net(seed: u64, faults: LinkFaults) -> Net {
 
 impl Net {
     fn start_b(&self) {
-        let (b, got) = (self.network.transport(B), Arc::clone(&self.got));
+        let b = self.network.transport(B);
+        let got = Arc::clone(&self.got);
         self.executor.spawn(Actor::Server(B), "receiver", async move {
             while let Some((from, frame)) = b.recv().await {
                 assert_eq!(from, A);

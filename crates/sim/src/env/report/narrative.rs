@@ -36,7 +36,9 @@ pub(crate) fn narrate(timeline: &TimelineState) -> String {
     let mut entries = timeline.entries();
     let routine = routine(&entries);
     entries.retain(|entry| !is_bookkeeping(entry, &routine));
-    let (chosen, mut lines, mut omitted) = (choose(&entries, &routine), Vec::new(), 0);
+    let chosen = choose(&entries, &routine);
+    let mut lines = Vec::new();
+    let mut omitted = 0;
     let digest = digest(&entries, &chosen);
     let shown = digest.as_ref().unwrap_or(&chosen);
     let width =

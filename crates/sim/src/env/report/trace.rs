@@ -77,7 +77,8 @@ impl Trace {
 
     pub(crate) fn keep_nothing(&self) {
         let mut state = self.state.lock();
-        (state.keep, state.events) = (KeptEvents::Nothing, VecDeque::new());
+        state.keep = KeptEvents::Nothing;
+        state.events = VecDeque::new();
     }
 
     /// Records the status of a server after a step.

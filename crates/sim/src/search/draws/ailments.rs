@@ -11,7 +11,8 @@ const HOUR: i64 = 3_600_000;
 
 /// Impairments count as a kind of [loss](FaultKind::Loss), and wrong clocks as a [jump](FaultKind::WallJump).
 pub(crate) fn draw(rng: &mut SeededRng, topology: &Topology, allowed: &[FaultKind], case: &mut Case) {
-    let (mut all, faults) = (servers(topology), &mut Vec::new());
+    let mut all = servers(topology);
+    let faults = &mut Vec::new();
     // A restore takes its epoch from the clock, and the page of limits says what a wrong one does there.
     if allowed.contains(&FaultKind::WallJump) && !case.plan.has_mistakes() && rng.chance(1, 8) {
         let mut hours = || i64::try_from(rng.below(25)).unwrap_or(0) - 12;
@@ -20,7 +21,8 @@ pub(crate) fn draw(rng: &mut SeededRng, topology: &Topology, allowed: &[FaultKin
     while allowed.contains(&FaultKind::Loss) && rng.chance(1, 4) {
         rotate(rng, &mut all);
         let Some((server, others)) = all.split_first() else { break };
-        let (outage, at) = (Outage::draw_impaired(rng), Time::from_micros(rng.below(case.until.as_micros())));
+        let outage = Outage::draw_impaired(rng);
+        let at = Time::from_micros(rng.below(case.until.as_micros()));
         let healed = at + Duration::from_millis(rng.below(8_000));
         for other in others {
             faults.extend(outage.impairments(*server, *other).map(|fault| (at, fault)));

@@ -96,7 +96,8 @@ impl Operator<'_> {
             }
             // Above all epochs of the rounds before: a restore skips 2²⁰ of them.
             let min_epoch = if self.rng.chance(1, 2) { round << 22 } else { 0 };
-            let (recovers, differ) = (self.rng.chance(1, 3), self.rng.chance(1, 4));
+            let recovers = self.rng.chance(1, 3);
+            let differ = self.rng.chance(1, 4);
             let restored = if self.rng.chance(1, 2) { self.servers.clone() } else { self.some_servers() };
             let mut faults = Vec::new();
             for (&server, &source) in self.servers.iter().zip(sources.iter().cycle()) {

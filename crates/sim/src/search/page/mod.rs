@@ -82,7 +82,8 @@ impl Page {
             ("virtual time", world.now().to_string()),
             ("trace hash", format!("{:016x}", world.trace_hash())),
         ];
-        let (seed, timeline) = (world.seed(), world.inner().timeline.lock());
+        let seed = world.seed();
+        let timeline = world.inner().timeline.lock();
         Self {
             title: format!("seed {seed}"),
             facts,
@@ -139,7 +140,8 @@ impl Page {
     /// Shows only the events between two points in virtual time.
     #[must_use]
     pub fn between(mut self, from: Time, until: Time) -> Self {
-        (self.from, self.until) = (from, until);
+        self.from = from;
+        self.until = until;
         self
     }
 
@@ -201,7 +203,8 @@ impl Page {
             lanes.iter().position(|known| *known == actor).and_then(|at| i64::try_from(at).ok()).unwrap_or(-1)
         };
         let is_shown = |began, ended: Option<Time>| began <= until && ended.is_none_or(|ended| ended >= from);
-        let (mut kinds, mut texts) = (Strings::default(), Strings::default());
+        let mut kinds = Strings::default();
+        let mut texts = Strings::default();
         let messages = story.messages.iter().filter(|message| is_shown(message.sent, message.ended));
         let messages = messages.map(|message| {
             json!([
@@ -233,7 +236,8 @@ impl Page {
         let states: Vec<_> = states.collect();
         let marks = story.marks.iter().filter(|mark| (from..=until).contains(&mark.at));
         let marks = marks.map(|mark| {
-            let (kind, text) = (kinds.number(&mark.kind), texts.number(&mark.text));
+            let kind = kinds.number(&mark.kind);
+            let text = texts.number(&mark.text);
             json!([lane(mark.actor), mark.at, kind, text, mark.number])
         });
         let marks: Vec<_> = marks.collect();
@@ -245,7 +249,8 @@ impl Page {
         let writes: Vec<_> = writes.collect();
         let faults = story.faults.list.iter().filter(|period| is_shown(period.began, period.ended));
         let faults = faults.map(|period| {
-            let (kind, text) = (kinds.number(period.fault.name()), texts.number(&period.what));
+            let kind = kinds.number(period.fault.name());
+            let text = texts.number(&period.what);
             let head = [json!(period.began), json!(or_never(period.ended)), json!(kind), json!(text)];
             head.into_iter().chain(period.actors().map(|actor| json!(lane(actor)))).collect::<Value>()
         });

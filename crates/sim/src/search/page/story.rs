@@ -127,7 +127,8 @@ impl Story {
             story.messages.iter_mut().filter(|it| it.ended.is_none() && on_hosts.contains(&it.from))
         {
             if end.since(message.sent) > Duration::from_millis(100) {
-                (message.ended, message.fate) = (Some(message.sent), Fate::NoReceiver);
+                message.ended = Some(message.sent);
+                message.fate = Fate::NoReceiver;
             }
         }
         story
@@ -186,7 +187,10 @@ impl Story {
             }
             "down" => {
                 self.pending.disk_writes.remove(&server);
-                self.change(server, event.at, |state| (state.role, state.serving) = (Role::Down, false));
+                self.change(server, event.at, |state| {
+                    state.role = Role::Down;
+                    state.serving = false;
+                });
                 self.mark(event, "Down", "is down");
             }
             "recovered" => {
@@ -250,7 +254,8 @@ impl Story {
             };
             self.messages.push(copy);
         } else {
-            (message.ended, message.fate) = (Some(event.at), fate);
+            message.ended = Some(event.at);
+            message.fate = fate;
         }
     }
 
@@ -383,7 +388,9 @@ impl Story {
     }
 
     fn mark(&mut self, event: &TraceEvent, kind: &str, text: &str) {
-        let (actor, at, number) = (event.actor, event.at, event.number);
+        let actor = event.actor;
+        let at = event.at;
+        let number = event.number;
         self.marks.push(Mark { actor, at, kind: kind.to_owned(), text: text.to_owned(), number });
     }
 }

@@ -153,7 +153,8 @@ fn page_shows_a_violation_with_its_time_and_server() {
     let world = World::with(3, WorldConfig { keep: KeptEvents::All, ..WorldConfig::default() });
     let failure = world.run(async {
         world.leader().await;
-        let (invariant, what) = ("Planted", "S2: </script> & \"quotes\"".to_owned());
+        let invariant = "Planted";
+        let what = "S2: </script> & \"quotes\"".to_owned();
         world.inner().checker().fail(Failure::Violated { at: world.now(), invariant, what });
         world.sleep(Duration::from_secs(1)).await;
     });
@@ -192,7 +193,8 @@ fn long_run_is_truncated_with_a_note() {
     let last = data_of(&page(&report).at_most(1_000).to_string());
     assert_eq!(last["until"], full["until"]);
     assert!(last["from"].as_i64() > Some(0));
-    let (from, until) = (Time::from_millis(500), Time::from_millis(700));
+    let from = Time::from_millis(500);
+    let until = Time::from_millis(700);
     let middle = data_of(&page(&report).between(from, until).to_string());
     assert!((500_000..700_000).contains(&middle["from"].as_i64().unwrap()));
     // The state at the start of the window is known.

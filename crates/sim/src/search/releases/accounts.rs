@@ -229,7 +229,8 @@ pub(super) fn draw_releases(rng: &mut SeededRng) -> Vec<Release> {
 
 fn draw_ordinary_releases(rng: &mut SeededRng) -> Vec<Release> {
     let habits = Habits { has_nested_options: rng.chance(1, 3), asks_for_version: false, highest: 3 };
-    let (first, second) = (release::<First, 1>(habits), release::<Second, 1>(habits));
+    let first = release::<First, 1>(habits);
+    let second = release::<Second, 1>(habits);
     let third = release::<Second, 2>(habits);
     let held = |habits| {
         let release = release::<Second, 2>(habits);
@@ -285,7 +286,9 @@ async fn call<C: Commands, const VERSION: u16>(mut caller: Caller, habits: Habit
     if habits.asks_for_version && caller.rng.chance(1, 2) {
         let _may_time_out = machine.upgrade().await;
     }
-    let (mut session, mut expected, mut version) = (None, Account::default(), 0);
+    let mut session = None;
+    let mut expected = Account::default();
+    let mut version = 0;
     for _ in 0..=caller.rng.below(30) {
         caller.pause().await;
         let found = match session.filter(|_| caller.rng.chance(1, 4)) {
@@ -294,7 +297,8 @@ async fn call<C: Commands, const VERSION: u16>(mut caller: Caller, habits: Habit
                 let command = C::narrow(draw_command(&mut caller.rng, habits)).into();
                 machine.send(C::narrow(command)).await.map(|(own, account, in_effect, _)| {
                     version = in_effect.max(version).min(habits.highest);
-                    (session, expected) = (Some(own), expected.after(command, version));
+                    session = Some(own);
+                    expected = expected.after(command, version);
                     account
                 })
             }

@@ -126,7 +126,8 @@ impl Operator {
 
     /// Starts one server or two observers with a diverged build, disturbs their comparison, and then restores the healthy build.
     async fn try_diverged_build(&self, rng: &mut SeededRng) -> Result<(), String> {
-        let (world, voters) = (&self.world, self.voters().await);
+        let world = &self.world;
+        let voters = self.voters().await;
         let mut candidates = self.shuffled_servers(rng);
         let count = if rng.chance(1, 3) { 2 } else { 1 };
         if count > 1 {
@@ -220,7 +221,8 @@ impl Operator {
 
     /// Demands that these servers are never ready, and that they halt unless comparisons keep timing out.
     async fn demand_halts(&self, diverged: &Servers) -> Result<(), String> {
-        let (world, began) = (&self.world, self.world.now());
+        let world = &self.world;
+        let began = self.world.now();
         while diverged.iter().any(|server| self.server(*server).is_running()) {
             let waited = world.now().since(began);
             for server in diverged {

@@ -41,7 +41,8 @@ struct Rollout {
 impl Swarm {
     /// Rolls out `releases`. With `draws_settings`, the servers also have the optional settings of the seed.
     pub(super) fn run_releases(&self, seed: u64, releases: &[Release], draws_settings: bool) -> SwarmReport {
-        let (mut case, mut rng) = (self.case(seed), SeededRng::seed_from_u64(seed ^ 0x436f_7069_6573));
+        let mut case = self.case(seed);
+        let mut rng = SeededRng::seed_from_u64(seed ^ 0x436f_7069_6573);
         let draw_copies = |release: Release| Release {
             machines: if rng.chance(1, 2) { release.machines.with_second_copies() } else { release.machines },
             ..release
@@ -59,8 +60,8 @@ impl Swarm {
             ballast::lift_limits(limits);
         }
         if releases.iter().any(|release| release.kind == ReleaseKind::DropsOldCode) {
-            (limits.log_window, limits.snapshot_every) =
-                (limits.log_window.min(16), limits.snapshot_every.min(128));
+            limits.log_window = limits.log_window.min(16);
+            limits.snapshot_every = limits.snapshot_every.min(128);
             // With large files, as in production, the storage keeps the entries that need the old code.
             case.config.files.segment_len = 64 << 20;
         }
@@ -77,8 +78,8 @@ impl Swarm {
         } else if draws_settings {
             case = case.with_drawn_settings();
         }
-        let (faults_end, work_end) =
-            (case.until, if is_calm { Time::from_micros(u64::MAX) } else { case.work_until });
+        let faults_end = case.until;
+        let work_end = if is_calm { Time::from_micros(u64::MAX) } else { case.work_until };
         case.run_beside(self.keep, |world| {
             let running = Arc::new(Mutex::new(vec![0; world.servers().len()]));
             let rollout = Rollout { world: world.clone(), releases: releases.clone(), running, is_calm };
@@ -90,7 +91,9 @@ impl Swarm {
 
 impl Rollout {
     async fn run(self, faults_end: Time, work_end: Time) {
-        let (world, servers, mut rng) = (&self.world, self.world.servers(), self.world.fork_rng());
+        let world = &self.world;
+        let servers = self.world.servers();
+        let mut rng = self.world.fork_rng();
         // The plan has fixed the numbers of the first processes.
         world.sleep(Duration::from_millis(2)).await;
         for process in [(); SENDERS].map(|()| world.process()) {
@@ -168,7 +171,8 @@ impl Rollout {
     /// Restarts all servers, and empties one if the others are a quorum without it. They restart at once, because the next snapshot
     /// purges the log again.
     async fn restart_all_and_empty_one(&self, rng: &mut SeededRng) {
-        let (servers, voters) = (self.world.servers(), self.world.inner().config.voters);
+        let servers = self.world.servers();
+        let voters = self.world.inner().config.voters;
         servers.iter().for_each(SimServer::crash);
         let mut others = shuffled(servers.len(), rng).into_iter().filter_map(|at| servers.get(at));
         others.find(|server| voters >= 3 || server.id().number() > voters).inspect(|it| it.wipe_disk());
@@ -212,7 +216,8 @@ impl Rollout {
 
     /// Makes calls in one session after the other, each time as the program of a random server.
     async fn send_until(self, process: Process, end: Time) {
-        let (mut rng, world) = (self.world.fork_rng(), self.world);
+        let mut rng = self.world.fork_rng();
+        let world = self.world;
         while world.now() < end {
             let options = ClientOptions { session_timeout: Duration::from_secs(2), ..world.client_options() };
             let client = process.client_with(options).with_timeout(Duration::from_secs(3));

@@ -38,7 +38,8 @@ impl Budget {
         let lines = self.polls / POLLS_PER_LINE;
         self.runs += 1;
         self.polls += polls;
-        let (Self { seed, runs, .. }, percent) = (&*self, (100 * self.polls / MAX_POLLS).min(100));
+        let Self { seed, runs, .. } = &*self;
+        let percent = (100 * self.polls / MAX_POLLS).min(100);
         (self.polls / POLLS_PER_LINE > lines).then(|| {
             format!("seed {seed} failed; shrinking its faults: {faults} left after run {runs}, {percent}% of the limit used")
         })

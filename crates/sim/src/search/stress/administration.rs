@@ -49,7 +49,8 @@ impl Trial<'_> {
     pub(super) async fn empty_disks(&mut self) -> Outcome {
         // The invariants do not hold if a quorum loses acknowledged writes.
         self.world.inner().checker().disable();
-        let (servers, voters) = (self.world.servers(), self.world.inner().config.voters);
+        let servers = self.world.servers();
+        let voters = self.world.inner().config.voters;
         servers.iter().for_each(SimServer::wipe_disk);
         for server in &servers {
             self.world.sleep(Duration::from_millis(self.rng.below(1_000))).await;
@@ -64,8 +65,10 @@ impl Trial<'_> {
     }
 
     pub(super) async fn private_names(&mut self) -> Outcome {
-        let (server, parent) = (self.any_server(), "/closed".repeat(self.between(1, 3)));
-        let (client, secret) = (self.client_of(server.id()), format!("{parent}/secret"));
+        let server = self.any_server();
+        let parent = "/closed".repeat(self.between(1, 3));
+        let client = self.client_of(server.id());
+        let secret = format!("{parent}/secret");
         client.create(&secret, "").ephemeral().with_parents().await?;
         client.create("/open", "").ephemeral().await?;
         let _watch = client.watch(&secret).await?;
@@ -82,8 +85,8 @@ impl Trial<'_> {
     }
 
     pub(super) async fn older_directory(&mut self) -> Outcome {
-        let (voters, mut servers) =
-            (usize::try_from(self.world.inner().config.voters)?, self.world.servers());
+        let voters = usize::try_from(self.world.inner().config.voters)?;
+        let mut servers = self.world.servers();
         servers.get_mut(..voters).unwrap_or_default().rotate_left(self.between(0, voters - 1));
         // Only `restored` and `complete` get the next writes. Then `restored` loses these writes, and forms a quorum
         // with `behind`.
@@ -119,7 +122,8 @@ impl Trial<'_> {
     pub(super) async fn foreign_server(&mut self) -> Outcome {
         // The invariants assume that all servers belong to one ensemble.
         self.world.inner().checker().disable();
-        let (stranger, epoch) = (self.learner.clone(), Epoch::new(u32::try_from(self.between(5, 1_000))?));
+        let stranger = self.learner.clone();
+        let epoch = Epoch::new(u32::try_from(self.between(5, 1_000))?);
         let membership = Membership {
             ensemble: Some(EnsembleId::new(self.rng.next_u64().max(1))),
             voters: self.world.inner().ensemble.voters(),
@@ -153,8 +157,10 @@ impl Trial<'_> {
     pub(super) async fn large_counters(&mut self) -> Outcome {
         // The invariants assume that every history begins with an empty tree.
         self.world.inner().checker().disable();
-        let (epoch, left) = (Epoch::new(9), u8::try_from(self.between(1, 10))?);
-        let (zxid, time) = (Zxid::new(epoch, 1), WallTime::default());
+        let epoch = Epoch::new(9);
+        let left = u8::try_from(self.between(1, 10))?;
+        let zxid = Zxid::new(epoch, 1);
+        let time = WallTime::default();
         let node = NodeCopy {
             path: ZnodePath::parse("/old")?,
             data: None,
@@ -174,7 +180,8 @@ impl Trial<'_> {
             self.replace_data(&server, epoch, [node.clone()]).await?;
         }
         self.world.servers().iter().for_each(SimServer::restart);
-        let (client, mut previous) = (self.world.client(), node.path);
+        let client = self.world.client();
+        let mut previous = node.path;
         let writes = async {
             for _ in 0..left + 2 {
                 let child = client.create("/old/child-", "").sequential().await?.path;
@@ -191,7 +198,8 @@ impl Trial<'_> {
     }
 
     pub(super) async fn exhausted_epochs(&mut self) -> Outcome {
-        let (first, closed) = (self.epoch.take(), self.world.hits(CoveragePoint::ClosedNotServing));
+        let first = self.epoch.take();
+        let closed = self.world.hits(CoveragePoint::ClosedNotServing);
         self.run_bystanders_for(SMALL_WRITE_TIME, Duration::from_secs(10)).await?;
         demand(epoch_of(&self.leader) > first, || "the leader has not started a new epoch".to_owned())?;
         demand(self.world.hits(CoveragePoint::StopsServing) == 0, || {

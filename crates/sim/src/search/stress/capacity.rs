@@ -26,7 +26,8 @@ impl Trial<'_> {
     }
 
     pub(super) async fn hidden_costs(&mut self) -> Outcome {
-        let (server, pairs) = (self.any_server().id(), self.between(700, 900));
+        let server = self.any_server().id();
+        let pairs = self.between(700, 900);
         // If this path were accepted, each server would hash all its ancestors to find recursive watches: more than 100 MB.
         let deep = format!("/{}", "n".repeat(self.between(50, 100))).repeat(self.between(2_000, 4_000));
         // Each of these deletes would scan the pending changes of all earlier operations in the multi.
@@ -56,7 +57,8 @@ impl Trial<'_> {
     }
 
     pub(super) async fn full_leader(&mut self) -> Outcome {
-        let (writer, count) = (self.client_of(self.learner.id()), self.between(2, 10));
+        let writer = self.client_of(self.learner.id());
+        let count = self.between(2, 10);
         let servers: Vec<_> = (0..count).map(|_| self.any_server()).collect();
         self.repeat_behind_other_writes().await?;
         self.repeat_refused_write().await?;
@@ -98,9 +100,10 @@ impl Trial<'_> {
 
     /// Checks that a retried write gets its original answer, even while the leader throttles the writes ahead of it.
     async fn repeat_behind_other_writes(&mut self) -> Outcome {
-        let ((mut connection, _), others) =
-            (connect(&self.learner, None).await?, self.between(10, 50) as u64);
-        let (write, id) = (create("/once".into(), Acl::open()), RequestId::new(1));
+        let (mut connection, _) = connect(&self.learner, None).await?;
+        let others = self.between(10, 50) as u64;
+        let write = create("/once".into(), Acl::open());
+        let id = RequestId::new(1);
         let once = Request::Write {
             write: write.clone(),
             number: Some(NumberedRequest { id, acknowledged_below: id }),
@@ -123,7 +126,8 @@ impl Trial<'_> {
 
     /// Checks that a refused write gets the same refusal when it is sent again after a later write was executed.
     async fn repeat_refused_write(&mut self) -> Outcome {
-        let ((mut connection, _), count) = (connect(&self.learner, None).await?, self.between(10, 50) as u64);
+        let (mut connection, _) = connect(&self.learner, None).await?;
+        let count = self.between(10, 50) as u64;
         let numbered = |id| Request::Write {
             write: Write::Multi(Vec::new()),
             number: Some(NumberedRequest { id: RequestId::new(id), acknowledged_below: RequestId::new(1) }),

@@ -24,7 +24,8 @@ impl Trial<'_> {
     }
 
     pub(super) async fn hung_disk(&mut self) -> Outcome {
-        let (hung, config) = (self.any_server(), &self.world.inner().config);
+        let hung = self.any_server();
+        let config = &self.world.inner().config;
         let mut others = self.world.servers();
         others.retain(|server| server.id() != hung.id());
         let mut limit = config.timing.sync_timeout();
@@ -52,7 +53,8 @@ impl Trial<'_> {
     }
 
     pub(super) async fn hung_read(&mut self) -> Outcome {
-        let (leader, config) = (&self.leader.clone(), &self.world.inner().config);
+        let leader = &self.leader.clone();
+        let config = &self.world.inner().config;
         let mut followers = self.world.servers();
         followers.retain(|server| has_role(server, Role::Following));
         // The leader will be cut off from `current`. Then it needs all of `behind` for a quorum, and must read its log
@@ -98,7 +100,8 @@ impl Trial<'_> {
     }
 
     pub(super) async fn full_disks(&mut self) -> Outcome {
-        let (server, len) = (self.any_server().id(), self.between(500, 4_000));
+        let server = self.any_server().id();
+        let len = self.between(500, 4_000);
         let client = self.client_of(server);
         client.create("/first", "").await?;
         for server in self.world.servers() {
@@ -118,7 +121,8 @@ impl Trial<'_> {
     }
 
     pub(super) async fn flipped_bit(&mut self) -> Outcome {
-        let (damaged, client) = (self.any_server(), self.world.client());
+        let damaged = self.any_server();
+        let client = self.world.client();
         // Until a server has found the fault, it serves the wrong data. Random clients read the data of the root's children, but
         // of nothing below this one.
         client.create("/victim", "").await?;
@@ -180,7 +184,8 @@ impl Trial<'_> {
     }
 
     pub(super) async fn late_leader(&mut self) -> Outcome {
-        let (process, session_timeout) = (self.world.process(), Duration::from_secs(2));
+        let process = self.world.process();
+        let session_timeout = Duration::from_secs(2);
         let holder = process.client_with(ClientOptions { session_timeout, ..self.world.client_options() });
         holder.create("/lock", "").ephemeral().await?;
         process.cut_off();
@@ -211,7 +216,8 @@ mod tests {
     /// Reads the root's children with their data at every server, again and again, during the first second.
     fn list_root(world: &World) {
         for server in world.servers() {
-            let (process, handle) = (world.process(), world.clone());
+            let process = world.process();
+            let handle = world.clone();
             let client = process.client_of(&[server.id()], world.client_options());
             drop(process.spawn(async move {
                 while handle.now() < Time::ZERO + Duration::from_secs(1) {

@@ -17,8 +17,11 @@ const MAX_UNREAD: u64 = 181;
 
 impl Trial<'_> {
     pub(super) async fn greedy_clients(&mut self) -> Outcome {
-        let (server, count, len) = (self.any_server(), self.between(1, 4), self.between(10_000, 20_000));
-        let (client, name) = (self.client_of(server.id()), &"n".repeat(len));
+        let server = self.any_server();
+        let count = self.between(1, 4);
+        let len = self.between(10_000, 20_000);
+        let client = self.client_of(server.id());
+        let name = &"n".repeat(len);
         for child in 0..2 {
             client.create(format!("/long/{name}{child}"), "").with_parents().await?;
         }
@@ -31,11 +34,12 @@ impl Trial<'_> {
     }
 
     pub(super) async fn unacknowledged_answers(&mut self) -> Outcome {
-        let (server, len) = (self.any_server(), self.between(200, 2_000));
+        let server = self.any_server();
+        let len = self.between(200, 2_000);
         let (mut connection, _) = connect(&server, None).await?;
         let limit = self.world.inner().config.limits.answers_len;
-        let (path, mode) =
-            (format!("/{}", "n".repeat(len)), CreateMode { sequential: true, ..CreateMode::PERSISTENT });
+        let path = format!("/{}", "n".repeat(len));
+        let mode = CreateMode { sequential: true, ..CreateMode::PERSISTENT };
         // Each answer contains the path.
         let write = Write::Create { path: path.into(), data: None, acl: Acl::open(), mode };
         for id in (1..=limit / len + 2).map(|number| RequestId::new(number as u64)) {
@@ -54,7 +58,8 @@ impl Trial<'_> {
     async fn watch_until_refused(&self, connection: &mut Connection, name: &str) -> Outcome {
         let limit = self.world.inner().config.limits.watched_len;
         for tag in 0..=(limit / name.len()) as u64 {
-            let (path, mode) = (format!("/{name}{tag}").into(), WatchMode::Persistent);
+            let path = format!("/{name}{tag}").into();
+            let mode = WatchMode::Persistent;
             connection.send(tag, Request::Watch(WatchRequest::Add { path, mode })).await?;
             if let Err(refusal) = next_reply(connection).await?.result {
                 return demand(refusal.code == ErrorCode::TooManyWatches, || refusal.to_string());
@@ -67,7 +72,8 @@ impl Trial<'_> {
     /// requests are answered once the client reads again.
     async fn list_without_reading(&self, connection: &mut Connection) -> Outcome {
         let list = read_request(Read::Children { path: "/long".into() });
-        let (first, mut sent) = (1_000, 0);
+        let first = 1_000;
+        let mut sent = 0;
         let timeout = Duration::from_secs(3);
         while let Some(result) =
             self.world.timeout(timeout, connection.send(first + sent, list.clone())).await

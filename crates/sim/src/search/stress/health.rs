@@ -45,7 +45,9 @@ impl Trial<'_> {
     pub(super) async fn badly_connected_leader(&mut self) -> Outcome {
         let client = self.session_at(&self.learner, 10 * SECOND).await?;
         let guard = Lock::new(&client, "/own/lock")?.acquire().await?;
-        let (leader, epochs, kind) = (self.leader.id(), self.world.counters().epochs, self.rng.below(3));
+        let leader = self.leader.id();
+        let epochs = self.world.counters().epochs;
+        let kind = self.rng.below(3);
         let time = Duration::from_millis(150 + self.rng.below(200));
         let slow = LinkFaults { latency: Latency::fixed(time), ..LinkFaults::default() };
         match kind {
@@ -89,7 +91,8 @@ impl Trial<'_> {
 
     pub(super) async fn blackout(&mut self) -> Outcome {
         let server = self.any_server();
-        let (client, servers) = (self.session_at(&server, 5 * SECOND).await?, self.world.servers());
+        let client = self.session_at(&server, 5 * SECOND).await?;
+        let servers = self.world.servers();
         servers.iter().for_each(SimServer::isolate);
         self.world.sleep(Duration::from_millis(6_000 + self.rng.below(9_000))).await;
         servers.iter().for_each(SimServer::rejoin);
@@ -98,8 +101,8 @@ impl Trial<'_> {
     }
 
     pub(super) async fn learner_cannot_write(&mut self) -> Outcome {
-        let (holder, other) =
-            (self.session_at(&self.learner, 4 * SECOND).await?, self.client_of(self.leader.id()));
+        let holder = self.session_at(&self.learner, 4 * SECOND).await?;
+        let other = self.client_of(self.leader.id());
         let _guard = Lock::new(&holder, "/own/lock")?.acquire().await?;
         self.impair(&self.learner, Outage::SendsBadly(WRONG_MTU));
         let _write = self.world.spawn(holder.set("/", LARGE).into_future().map(drop));
@@ -121,8 +124,8 @@ impl Trial<'_> {
         let began = self.world.clock().now().wall.as_millis();
         client.create("/own/long", "").ttl(HOUR).await?;
         let wrong = if self.rng.chance(1, 2) { Some(self.leader.clone()) } else { self.followers().pop() };
-        let (wrong, hours) =
-            (wrong.ok_or("there is no follower")?, if self.rng.chance(2, 3) { 8 } else { -8 });
+        let wrong = wrong.ok_or("there is no follower")?;
+        let hours = if self.rng.chance(2, 3) { 8 } else { -8 };
         self.world.apply(Fault::WallJump(wrong.id(), hours * 3_600_000));
         self.leader.crash();
         self.world.sleep(Duration::from_millis(self.rng.below(3_000))).await;
@@ -136,7 +139,8 @@ impl Trial<'_> {
         let created = client.exists("/own/short").await?.ok_or("a new TTL node is gone")?.ctime.as_millis();
         demand((created - began).abs() < 60_000, || format!("a write's time is {} ms off", created - began))?;
         self.world.sleep(6 * SECOND).await;
-        let (long, short) = (client.exists("/own/long").await?, client.exists("/own/short").await?);
+        let long = client.exists("/own/long").await?;
+        let short = client.exists("/own/short").await?;
         demand(long.is_some(), || "a node with a TTL of an hour is gone".to_owned())?;
         demand(short.is_none(), || "a node has outlived its TTL".to_owned())
     }

@@ -20,7 +20,8 @@ const MAX_QUEUED: u64 = 3 << 19;
 
 impl Trial<'_> {
     pub(super) async fn large_write(&mut self, bytes_per_milli: u64) -> Outcome {
-        let (server, len) = (self.any_server().id(), self.between(100_000, 1 << 20));
+        let server = self.any_server().id();
+        let len = self.between(100_000, 1 << 20);
         // The write is transmitted to the leader, from there to the followers, and to observers once it is committed.
         let ways = 1 + u64::from(server != self.leader.id()) + self.world.inner().config.observers.min(1);
         let limit = Duration::from_millis(ways * len as u64 / bytes_per_milli) + SMALL_WRITE_TIME;
@@ -54,14 +55,17 @@ impl Trial<'_> {
     }
 
     pub(super) async fn expensive_requests(&mut self) -> Outcome {
-        let (process, session_timeout) = (self.world.process(), Duration::from_secs(2));
+        let process = self.world.process();
+        let session_timeout = Duration::from_secs(2);
         let options = ClientOptions { session_timeout, ..self.world.client_options() };
         let client = process.client_of(&[self.any_server().id()], options);
-        let (multi_len, multis) = (self.between(100, 2_000), self.between(10, 150));
+        let multi_len = self.between(100, 2_000);
+        let multis = self.between(10, 150);
         // Whether the client closes its session. If not, the client is killed and the session expires.
         let is_closed = self.rng.chance(1, 2);
         let ephemerals = |count| {
-            let (acl, mode) = (Acl::open(), CreateMode { lifetime: Lifetime::Ephemeral, sequential: true });
+            let acl = Acl::open();
+            let mode = CreateMode { lifetime: Lifetime::Ephemeral, sequential: true };
             Write::Multi(vec![Write::Create { path: "/many/".into(), data: None, acl, mode }; count])
         };
         self.run_with_bystanders(SMALL_WRITE_TIME, async {
@@ -91,7 +95,8 @@ impl Trial<'_> {
     }
 
     pub(super) async fn large_values(&mut self) -> Outcome {
-        let (server, len) = (self.any_server().id(), self.between(5_000, 20_000));
+        let server = self.any_server().id();
+        let len = self.between(5_000, 20_000);
         let client = self.client_of(server);
         let config = &self.world.inner().config;
         // `interval` is the disk space for one snapshot and the log before it. A directory contains up to
@@ -119,7 +124,8 @@ impl Trial<'_> {
 
     pub(super) async fn many_snapshots(&mut self) -> Outcome {
         self.run_bystanders_for(SMALL_WRITE_TIME, Duration::from_secs(20)).await?;
-        let (own, other) = (self.snapshots_of(&self.leader)?, self.snapshots_of(&self.learner)?);
+        let own = self.snapshots_of(&self.leader)?;
+        let other = self.snapshots_of(&self.learner)?;
         demand(own.iter().zip(&other).any(|(own, other)| own != other), || {
             format!("two servers did not stagger their snapshots: {own:?} and {other:?}")
         })
@@ -152,8 +158,8 @@ impl Trial<'_> {
         self.leader.crash();
         self.with_timeout(RETURN_TIME * 2, "a write", self.world.client().set("/d", "").into_future())
             .await??;
-        let (first, last) =
-            (self.epoch.map(Epoch::number), epoch_of(&self.world.leader().await).map(Epoch::number));
+        let first = self.epoch.map(Epoch::number);
+        let last = epoch_of(&self.world.leader().await).map(Epoch::number);
         demand(last == first.map(|first| first + 1), || "more than one election was needed".to_owned())
     }
 
@@ -175,11 +181,13 @@ impl Trial<'_> {
     }
 
     pub(super) async fn returning_server(&mut self) -> Outcome {
-        let (world, leader, learner) = (self.world, self.leader.clone(), self.learner.clone());
+        let world = self.world;
+        let leader = self.leader.clone();
+        let learner = self.learner.clone();
         // `overwrite` below sends up to 4 MB per second, but the slow link carries only 2.4 to 2.8 MB.
         let slow = LinkFaults { bytes_per_milli: self.between(2_400, 2_800) as u64, ..LinkFaults::default() };
-        let (client, period) =
-            (self.client_of(leader.id()), Duration::from_millis(650 + self.rng.below(100)));
+        let client = self.client_of(leader.id());
+        let period = Duration::from_millis(650 + self.rng.below(100));
         let logged = |server: &SimServer| server.status().map_or(0, |status| status.logged.counter());
         let writes_in_period = async || {
             let before = logged(&leader);

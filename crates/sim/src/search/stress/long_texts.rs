@@ -11,9 +11,11 @@ use super::{Outcome, SMALL_WRITE_TIME, Trial, ask, connect, demand, next_reply, 
 
 impl Trial<'_> {
     pub(super) async fn long_paths(&mut self) -> Outcome {
-        let (server, count) = (self.any_server(), self.between(300, 400));
+        let server = self.any_server();
+        let count = self.between(300, 400);
         let parent = format!("/{}", "p".repeat(self.between(33_000, 36_000)));
-        let (client, (mut reader, _)) = (self.client_of(server.id()), connect(&server, None).await?);
+        let client = self.client_of(server.id());
+        let (mut reader, _) = connect(&server, None).await?;
         client.create(&parent, "").await?;
         for number in 0..count {
             client.create(format!("{parent}/{number}"), "").ephemeral().await?;
@@ -37,8 +39,10 @@ impl Trial<'_> {
     }
 
     pub(super) async fn long_names(&mut self) -> Outcome {
-        let (server, count) = (self.any_server(), self.between(3, 10));
-        let (client, name) = (self.client_of(server.id()), "n".repeat(1_100_000 / count));
+        let server = self.any_server();
+        let count = self.between(3, 10);
+        let client = self.client_of(server.id());
+        let name = "n".repeat(1_100_000 / count);
         for number in 0..count {
             client.create(format!("/long/{name}{number}"), "").with_parents().await?;
         }
@@ -58,8 +62,10 @@ impl Trial<'_> {
     }
 
     pub(super) async fn long_acls(&mut self) -> Outcome {
-        let (server, len) = (self.any_server(), self.between(50, 200));
-        let (client, (mut watcher, _)) = (self.client_of(server.id()), connect(&server, None).await?);
+        let server = self.any_server();
+        let len = self.between(50, 200);
+        let client = self.client_of(server.id());
+        let (mut watcher, _) = connect(&server, None).await?;
         let since = self.world.counters().last_committed;
         // In memory, these ACLs need more than 10 MB together.
         for node in 0..100 {

@@ -173,49 +173,79 @@ impl Stress {
         let rng = &mut SeededRng::seed_from_u64(seed);
         let WorldConfig { timing, limits, disk_latency, files, work_time, .. } = config;
         match self {
-            Self::Overload => (limits.outstanding, limits.snapshot_chunk) = (512, 65_536),
+            Self::Overload => {
+                limits.outstanding = 512;
+                limits.snapshot_chunk = 65_536;
+            }
             Self::ExpensiveRequests => {
-                (limits.request_work, limits.deletions_per_step) = (300, 20);
+                limits.request_work = 300;
+                limits.deletions_per_step = 20;
                 *work_time = Duration::from_micros(20 + rng.below(80));
             }
-            Self::LargeValues => (limits.snapshot_len, files.segment_len) = (32_768 << rng.below(3), 16_384),
+            Self::LargeValues => {
+                limits.snapshot_len = 32_768 << rng.below(3);
+                files.segment_len = 16_384;
+            }
             Self::ReturningServer => {
-                (limits.outstanding, limits.snapshot_chunk) = (256, 65_536);
+                limits.outstanding = 256;
+                limits.snapshot_chunk = 65_536;
                 *disk_latency = Latency::fixed(Duration::from_millis(20));
             }
             Self::SlowDisks => disk_latency.min = Duration::from_millis(400 + rng.below(2_600)),
             Self::FullDisks => files.reserve = 65_536 << rng.below(2),
-            Self::DamagedSnapshots => (limits.snapshot_every, limits.log_window) = (10 + rng.below(20), 4),
+            Self::DamagedSnapshots => {
+                limits.snapshot_every = 10 + rng.below(20);
+                limits.log_window = 4;
+            }
             Self::LongBacklog => *work_time = Duration::from_micros(10 + rng.below(4)),
-            Self::ManySnapshots => (limits.snapshot_every, files.snapshots_kept) = (100 + rng.below(50), 20),
+            Self::ManySnapshots => {
+                limits.snapshot_every = 100 + rng.below(50);
+                files.snapshots_kept = 20;
+            }
             Self::CutOffLeader | Self::CutOffHolder | Self::Blackout => {
-                (timing.sync_limit, timing.init_limit) = (50, 100)
+                timing.sync_limit = 50;
+                timing.init_limit = 100;
             }
             Self::IdleSession => limits.snapshot_every = 100,
             Self::ChangedTick => timing.tick = Duration::from_millis(2_500 + rng.below(1_500)),
             Self::ExhaustedEpochs => limits.last_counter = 50 << rng.below(3),
             Self::GreedyClients => limits.watched_len = 100_000 << rng.below(3),
-            Self::LongPaths => (limits.request_work, *work_time) = (2_000, Duration::from_micros(10)),
+            Self::LongPaths => {
+                limits.request_work = 2_000;
+                *work_time = Duration::from_micros(10);
+            }
             Self::ManyEvents => {
-                (limits.events_per_transaction, *work_time) = (8_000, Duration::from_micros(3))
+                limits.events_per_transaction = 8_000;
+                *work_time = Duration::from_micros(3);
             }
             Self::LeavingWatchers => *work_time = Duration::from_micros(20 + rng.below(10)),
-            Self::BusyLeader => (limits.outstanding, *work_time) = (8_000, Duration::from_nanos(800)),
-            Self::SmallMultis => (limits.outstanding, *work_time) = (1_024, Duration::from_micros(6)),
+            Self::BusyLeader => {
+                limits.outstanding = 8_000;
+                *work_time = Duration::from_nanos(800);
+            }
+            Self::SmallMultis => {
+                limits.outstanding = 1_024;
+                *work_time = Duration::from_micros(6);
+            }
             Self::FullLeader | Self::ManyConnects => {
                 limits.outstanding = 1 << rng.below(3);
                 *disk_latency = Latency::fixed(Duration::from_millis(10));
             }
             Self::FlippedBit if rng.chance(2, 3) => {
-                (limits.snapshot_every, limits.log_window) = (1 << rng.below(4), 4)
+                limits.snapshot_every = 1 << rng.below(4);
+                limits.log_window = 4;
             }
             Self::UnacknowledgedAnswers => limits.answers_len = 4_096 << rng.below(4),
             Self::InterruptedElection | Self::StoppedLeader | Self::FailedSuccessor => {
-                (timing.sync_limit, timing.init_limit) = (25, 50);
+                timing.sync_limit = 25;
+                timing.init_limit = 50;
                 *disk_latency = Latency::fixed(Duration::from_millis(10));
             }
             Self::HiddenCosts => limits.request_work = 30_000,
-            Self::HungRead => (limits.log_window, timing.init_limit) = (4, 50),
+            Self::HungRead => {
+                limits.log_window = 4;
+                timing.init_limit = 50;
+            }
             _ => {}
         }
     }
@@ -319,7 +349,8 @@ impl<'a> Trial<'a> {
         let learners: Vec<_> =
             world.servers().into_iter().filter(|server| server.id() != leader.id()).collect();
         let learner = pick(&mut rng, &learners).ok_or("there is no learner")?;
-        let (epoch, link_resets) = (epoch_of(&leader), world.hits(CoveragePoint::LinkReset));
+        let epoch = epoch_of(&leader);
+        let link_resets = world.hits(CoveragePoint::LinkReset);
         Ok(Self { world, rng, leader, learner, epoch, link_resets })
     }
 

@@ -63,8 +63,11 @@ impl Trial<'_> {
     }
 
     pub(super) async fn missed_events(&mut self) -> Outcome {
-        let (server, count, process) = (self.any_server().id(), self.between(2, 20), self.world.process());
-        let (writer, watcher) = (self.client_of(server), process.client());
+        let server = self.any_server().id();
+        let count = self.between(2, 20);
+        let process = self.world.process();
+        let writer = self.client_of(server);
+        let watcher = process.client();
         writer.create("/parent", "").await?;
         watcher.sync().await?;
         let mut events = watcher.watch("/parent").await?;
@@ -83,8 +86,10 @@ impl Trial<'_> {
     }
 
     pub(super) async fn idle_session(&mut self) -> Outcome {
-        let (server, count) = (self.any_server(), self.between(100, 250));
-        let (idle, other) = (self.client_of(server.id()), self.client_of(self.leader.id()));
+        let server = self.any_server();
+        let count = self.between(100, 250);
+        let idle = self.client_of(server.id());
+        let other = self.client_of(self.leader.id());
         try_join_all((0..count).map(|number| idle.exists(format!("/{number}")).watch().into_future()))
             .await?;
         idle.create("/many", "").await?;

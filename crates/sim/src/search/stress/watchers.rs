@@ -14,7 +14,8 @@ use crate::SimServer;
 
 impl Trial<'_> {
     pub(super) async fn many_events(&mut self) -> Outcome {
-        let (server, count) = (self.any_server(), self.between(250, 300));
+        let server = self.any_server();
+        let count = self.between(250, 300);
         let (multis, operations) =
             if self.rng.chance(1, 2) { (1, self.between(400, 500)) } else { (self.between(120, 150), 25) };
         let writer = self.client_of(self.leader.id());
@@ -35,7 +36,8 @@ impl Trial<'_> {
     }
 
     pub(super) async fn leaving_watchers(&mut self) -> Outcome {
-        let (server, count) = (self.any_server(), self.between(20, 30));
+        let server = self.any_server();
+        let count = self.between(20, 30);
         let paths: Vec<_> = (0..self.between(900, 1_100)).map(|number| format!("/{number}").into()).collect();
         let watchers = watchers(&server, count, &paths).await?;
         self.run_with_bystanders(SMALL_WRITE_TIME, async {

@@ -97,7 +97,8 @@ enum Data {
 
 impl Data {
     fn of(view: &ServerView) -> Self {
-        let (membership, tip) = (&view.durable.membership, view.durable.tip());
+        let membership = &view.durable.membership;
+        let tip = view.durable.tip();
         let Some(id) = membership.ensemble else { return Self::Empty };
         // An interrupted bootstrap binds only the servers that have received an entry of the new ensemble.
         let is_unbound = membership.previous.as_ref().is_some_and(VoterList::is_empty)
@@ -145,7 +146,8 @@ impl<'a> Disks<'a> {
     fn outlook(&self, configured: &Quorum) -> Outlook {
         let all: BTreeSet<_> = self.0.values().map(|(data, _)| *data).collect();
         let best = all.last().copied().unwrap_or(Data::Empty);
-        let (mut cores, mut reason) = (Vec::new(), CoveragePoint::QuorumOfDisksLost);
+        let mut cores = Vec::new();
+        let mut reason = CoveragePoint::QuorumOfDisksLost;
         for data in all.into_iter().filter(|data| discriminant(data) == discriminant(&best)) {
             let holders = self.0.values().filter(|(own, _)| *own == data).map(|(_, view)| *view);
             let Some(newest) = holders.max_by_key(|view| (view.durable.current, view.durable.tip())) else {

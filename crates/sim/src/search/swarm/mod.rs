@@ -226,7 +226,8 @@ impl Swarm {
             },
             ..WorldConfig::default()
         };
-        let (clients, stress) = (rng.below(3), Some(Stress::draw(&mut rng)));
+        let clients = rng.below(3);
+        let stress = Some(Stress::draw(&mut rng));
         let work_until = Time::ZERO + self.fault_duration;
         Case { mode: self.mode, config, clients, work_until, stress, ..Case::quiet(seed) }
     }

@@ -93,7 +93,9 @@ impl Process {
         });
         let gone = stream::repeat(()).then(|()| self.transport.next_gone()).map(ConsensusInput::PeerGone);
         let mut inputs = pin!(stream::select(orders, stream::select(messages, gone)));
-        let (mut memory, mut rng, mut next_proposal) = (Memory::default(), self.rng.clone(), Time::ZERO);
+        let mut memory = Memory::default();
+        let mut rng = self.rng.clone();
+        let mut next_proposal = Time::ZERO;
         loop {
             while let Some(output) = consensus.poll_output() {
                 self.carry_out(&mut memory, &mut rng, output)?;
@@ -113,7 +115,8 @@ impl Process {
                     _ => alarm.poll_unpin(cx).map(|()| None),
                 },
             });
-            let (input, now) = (input.await.transpose()?, self.clock.now());
+            let input = input.await.transpose()?;
+            let now = self.clock.now();
             input.into_iter().for_each(|input| consensus.handle_input(now, input));
             consensus.handle_timeout(now);
             if next_proposal <= now.time {
@@ -133,7 +136,8 @@ impl Process {
             padding: vec![0; 1 << rng.below(10)],
         };
         if codec::encode(&entry).is_ok_and(|payload| consensus.propose(payload).is_ok()) {
-            (memory.proposed, memory.follows) = (entry.number, true);
+            memory.proposed = entry.number;
+            memory.follows = true;
         }
     }
 
@@ -143,7 +147,8 @@ impl Process {
         rng: &mut SeededRng,
         output: ConsensusOutput,
     ) -> Result<(), Failure> {
-        let (server, now) = (self.config.server, self.world.now());
+        let server = self.config.server;
+        let now = self.world.now();
         match output {
             ConsensusOutput::Send { to, lane, message } => {
                 let frame = codec::encode_frame(&message).map_err(|error| self.stopped(&error))?;
@@ -154,7 +159,8 @@ impl Process {
                 self.transport.send(to, lane, frame);
             }
             ConsensusOutput::Store(task) => {
-                let (storage, world) = (Arc::clone(&self.storage), self.world.clone());
+                let storage = Arc::clone(&self.storage);
+                let world = self.world.clone();
                 memory.tasks.push(Box::pin(async move {
                     let done = perform(&*storage, task).await;
                     done.map(ConsensusInput::Stored).map_err(|error| stopped(&world, server, &error))
@@ -172,8 +178,8 @@ impl Process {
                     .push(Box::pin(encoding.map(move |()| Ok(ConsensusInput::Snapshot { zxid, state }))));
             }
             ConsensusOutput::Restore { zxid, state } => {
-                (memory.state, memory.applied) =
-                    (codec::decode(&state).map_err(|error| self.stopped(&error))?, zxid);
+                memory.state = codec::decode(&state).map_err(|error| self.stopped(&error))?;
+                memory.applied = zxid;
             }
             ConsensusOutput::Serving { .. } => memory.is_serving = true,
             ConsensusOutput::NotServing => {
@@ -190,7 +196,8 @@ impl Process {
     fn deliver(&self, state: &mut State, zxid: Zxid, payload: &Bytes) -> Result<(), Failure> {
         let Entry { proposer, number, follows, at_micros, .. } =
             codec::decode(payload).map_err(|error| self.stopped(&error))?;
-        let (server, last) = (self.config.server, state.last.insert(proposer, number).unwrap_or(0));
+        let server = self.config.server;
+        let last = state.last.insert(proposer, number).unwrap_or(0);
         if number <= last || follows && number != last + 1 {
             let what = format!(
                 "S{server} delivers proposal {number} of S{} at {zxid}, after its proposal {last}",
@@ -230,7 +237,8 @@ impl Process {
             watches: 0,
             learners: Vec::new(),
         };
-        let (inner, now) = (self.world.inner(), self.world.now());
+        let inner = self.world.inner();
+        let now = self.world.now();
         inner.trace.note_status(now, &status);
         inner.checker().handle_event(now, status.server, &ServerEvent::Status(&status));
     }

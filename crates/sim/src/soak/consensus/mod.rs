@@ -90,7 +90,8 @@ impl Servers {
     }
 
     async fn run(mut self, links: LinkFaults, fault_duration: Duration) -> Result<(), Failure> {
-        let (world, all): (_, Vec<_>) = (self.world.clone(), self.machines.keys().copied().collect());
+        let world = self.world.clone();
+        let all: Vec<_> = self.machines.keys().copied().collect();
         all.iter().for_each(|server| self.start(*server));
         if links != LinkFaults::default() {
             self.demand_service_with(links).await?;
@@ -127,7 +128,8 @@ impl Servers {
 
     /// Waits until each server has delivered a new proposal of its own.
     async fn demand_progress(&self) -> Result<(), Failure> {
-        let (world, began) = (&self.world, self.world.now());
+        let world = &self.world;
+        let began = self.world.now();
         while let Some(late) =
             self.machines.keys().find(|server| self.progress.lock().get(server) < Some(&began))
         {
@@ -141,9 +143,11 @@ impl Servers {
     }
 
     async fn inject_fault(&mut self) {
-        let (world, count) = (self.world.clone(), self.machines.len() as u64);
+        let world = self.world.clone();
+        let count = self.machines.len() as u64;
         let [server, other] = [(); 2].map(|()| ServerId::new(1 + self.rng.below(count)));
-        let (network, executor) = (world.network(), world.inner().executor());
+        let network = world.network();
+        let executor = world.inner().executor();
         let name = match self.rng.below(20) {
             0 => self.kill(server).then_some("crash"),
             1 => self.cut_power(server).then_some("power_loss"),
@@ -204,7 +208,8 @@ impl Servers {
     }
 
     fn start(&mut self, server: ServerId) {
-        let (inner, members) = (self.world.inner(), self.machines.len() as u64);
+        let inner = self.world.inner();
+        let members = self.machines.len() as u64;
         let Some(machine) = self.machines.get_mut(&server).filter(|_| !self.orders.contains_key(&server))
         else {
             return;
@@ -253,7 +258,8 @@ impl Servers {
 
     /// Kills the process of a server. Returns whether it was running.
     fn kill(&mut self, server: ServerId) -> bool {
-        let (inner, was_running) = (self.world.inner(), self.orders.remove(&server).is_some());
+        let inner = self.world.inner();
+        let was_running = self.orders.remove(&server).is_some();
         if let Some(machine) = self.machines.get(&server).filter(|_| was_running) {
             inner.network.close(server);
             inner.executor().kill(Actor::Server(server));

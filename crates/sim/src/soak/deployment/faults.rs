@@ -60,7 +60,8 @@ pub(crate) async fn crash_loop<D: Deployment>(deployment: &D, rng: &mut SeededRn
 /// Splits the computers in two. At times, some links between the sides stay.
 async fn partition<D: Deployment>(deployment: &D, rng: &mut SeededRng, duration: Duration) {
     deployment.world().count_fault("partition");
-    let (all, is_partial) = (deployment.desired(), rng.chance(1, 3));
+    let all = deployment.desired();
+    let is_partial = rng.chance(1, 3);
     let (left, right): (Vec<_>, Vec<_>) = all.iter().copied().partition(|_| rng.chance(1, 2));
     for (one, other) in left.iter().flat_map(|one| right.iter().map(move |other| (*one, *other))) {
         if !is_partial || rng.chance(1, 2) {

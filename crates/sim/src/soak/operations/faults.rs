@@ -9,7 +9,8 @@ use crate::soak::deployment::faults::{crash_loop, hit};
 
 /// Injects faults whenever the operator allows them, until the future is dropped.
 pub(super) async fn inject(site: &Site) -> Infallible {
-    let (world, mut rng) = (&site.world, site.world.fork_rng());
+    let world = &site.world;
+    let mut rng = site.world.fork_rng();
     let longest_gap = 250 << rng.below(4);
     loop {
         world.sleep(Duration::from_millis(1 + rng.below(longest_gap))).await;

@@ -113,7 +113,8 @@ impl Operator<'_> {
     }
 
     pub(super) async fn grow_by_rollout(&mut self) -> Outcome {
-        let (old, new) = (self.members(), self.start_new((2, 0), &[]));
+        let old = self.members();
+        let new = self.start_new((2, 0), &[]);
         self.settings.list.extend(new.clone());
         if self.settings.way.has_seeds() {
             return self.roll_out_voters().await;
@@ -209,7 +210,8 @@ impl Operator<'_> {
 
     /// Adds or updates some members and removes others, and writes the result into all lists. Then stops the removed ones.
     async fn change(&mut self, add: List, remove: &[u64]) -> Outcome {
-        let (voters, has_seeds) = (self.size().0, self.settings.way.has_seeds());
+        let voters = self.size().0;
+        let has_seeds = self.settings.way.has_seeds();
         if !has_seeds {
             let ids = remove.iter().copied().map(ServerId::new).collect();
             self.request(MemberChange { remove: ids, ..MemberChange::add(lines(&add)) }, remove).await?;
@@ -245,7 +247,8 @@ impl Operator<'_> {
     }
 
     async fn set_voters(&mut self, voters: u64) -> Outcome<Result<(), ReplicaError>> {
-        let (caller, has_seeds) = (self.draw(true)?, self.settings.way.has_seeds());
+        let caller = self.draw(true)?;
+        let has_seeds = self.settings.way.has_seeds();
         let set = async move |process: Process| match process
             .server
             .lock()
@@ -274,7 +277,8 @@ impl Operator<'_> {
 
     /// Waits until the ensemble has as many voters as the list.
     async fn await_voters(&mut self) -> Outcome {
-        let (number, wanted) = (self.draw(true)?, self.size().0 as usize);
+        let number = self.draw(true)?;
+        let wanted = self.size().0 as usize;
         self.until(async || {
             let found = self.site.ask(number, async |it| Ok(it.node.members().await?.voters().len())).await?;
             (found == wanted).then_some(()).ok_or_else(|| format!("there are {found} voters, not {wanted}"))

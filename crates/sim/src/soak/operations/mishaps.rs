@@ -66,7 +66,8 @@ impl Operator<'_> {
         // A server renews its record once a second, so it has none in the first second of an ensemble.
         self.site.world.sleep(Duration::from_secs(2)).await;
         self.stop(self.members()).await;
-        let (dir, has_files) = (self.settings.dir.clone(), self.settings.way.parts != Parts::OwnStorage);
+        let dir = self.settings.dir.clone();
+        let has_files = self.settings.way.parts != Parts::OwnStorage;
         for number in self.members() {
             let disk = self.site.host(number).ok_or("it has no host")?.disk(&dir);
             let record = disk.contents(RECORD);

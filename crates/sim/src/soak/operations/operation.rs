@@ -183,11 +183,13 @@ impl Operator<'_> {
             self.start_all();
             self.check().await?;
         }
-        let (old, new) = (self.settings.secrets.0, self.settings.secrets.0.unwrap_or_default() + 1);
+        let old = self.settings.secrets.0;
+        let new = self.settings.secrets.0.unwrap_or_default() + 1;
         for secrets in [(old, Some(new)), (Some(new), old), (Some(new), None)] {
             self.roll_out(|settings| settings.secrets = secrets).await?;
         }
-        let (number, is_http) = (self.draw(true)?, self.settings.way.parts == Parts::Http);
+        let number = self.draw(true)?;
+        let is_http = self.settings.way.parts == Parts::Http;
         let servers = addresses(&self.settings.list).into_values().collect::<Vec<_>>().join(",");
         self.call(async || {
             let builder = Client::builder(&servers);

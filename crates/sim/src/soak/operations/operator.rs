@@ -179,7 +179,8 @@ impl<'a> Operator<'a> {
     }
 
     async fn repeat<T>(&self, attempt: &impl AsyncFn() -> Outcome<T>) -> Outcome<T> {
-        let (world, end) = (&self.site.world, self.site.world.now() + PATIENCE);
+        let world = &self.site.world;
+        let end = self.site.world.now() + PATIENCE;
         loop {
             match attempt().await {
                 Err(what) if world.now() >= end => return Err(format!("after {PATIENCE:?}: {what}")),
@@ -217,7 +218,8 @@ impl<'a> Operator<'a> {
 
     /// Waits until a server knows the members of the list. Replicas choose their ids and their voters, so only the numbers count.
     pub(super) async fn knows_members(&self, number: u64) -> Outcome {
-        let (wanted, has_seeds) = (roles(&self.settings.list), self.settings.way.has_seeds());
+        let wanted = roles(&self.settings.list);
+        let has_seeds = self.settings.way.has_seeds();
         self.until(async || {
             let found = self.site.ask(number, async |process| Ok(process.node.members().await?)).await?;
             let is_right = match has_seeds {

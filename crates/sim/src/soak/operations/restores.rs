@@ -67,7 +67,8 @@ impl Operator<'_> {
             return Ok(());
         }
         let (number, writes) = self.choose_source().await?;
-        let (old, host) = (self.settings.dir.clone(), self.site.host(number).ok_or("it has no host")?);
+        let old = self.settings.dir.clone();
+        let host = self.site.host(number).ok_or("it has no host")?;
         self.end_ensemble(&writes).await;
         let recover = || -> Result<(), BackupError> {
             let survivor = Survivor::open(Arc::new(host.disk(old)), &options(number))?;
@@ -97,7 +98,8 @@ impl Operator<'_> {
     pub(super) async fn move_to_seeds(&mut self) -> Outcome {
         // Replicas that are cut off from all old servers cannot know of them.
         self.end_faults().await;
-        let (new, mut settings) = (self.new_servers((3, 0)), self.settings.clone());
+        let new = self.new_servers((3, 0));
+        let mut settings = self.settings.clone();
         let parts = if settings.way.parts == Parts::Node { Parts::Usual } else { settings.way.parts };
         let way = Way { list: Listing::Seeds, parts };
         settings.list.extend(&new);
@@ -112,7 +114,8 @@ impl Operator<'_> {
         self.stop(new.keys().copied()).await;
         let saved = self.save(false).await?;
         self.end_ensemble(&saved.writes).await;
-        (self.settings.way, self.settings.list) = (way, new);
+        self.settings.way = way;
+        self.settings.list = new;
         self.found_from(&saved).await
     }
 
@@ -207,7 +210,8 @@ impl Operator<'_> {
 
     /// Saves a backup of a running member, or rescues its directory.
     pub(super) async fn save(&mut self, is_rescue: bool) -> Outcome<Saved> {
-        let ((number, writes), dir) = (self.choose_source().await?, self.settings.dir.clone());
+        let (number, writes) = self.choose_source().await?;
+        let dir = self.settings.dir.clone();
         if let Some(storage) = self.own_storage(number).filter(|_| is_rescue) {
             self.stop([number]).await;
             let rescue =

@@ -76,7 +76,8 @@ impl Site {
 
     /// Starts a process with these settings. Creates its host if that is new.
     pub(super) fn start(&self, number: u64, settings: &Settings) {
-        let (site, settings) = (self.clone(), settings.clone());
+        let site = self.clone();
+        let settings = settings.clone();
         if let Some(host) = self.host(number) {
             host.restart();
             self.with(number, |computer| {

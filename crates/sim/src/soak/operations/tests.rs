@@ -25,9 +25,11 @@ fn servers_for(operation: Operation) -> (u64, u64) {
 
 #[track_caller]
 fn assert_column(list: Listing, parts: Parts) {
-    let (way, mut failures) = (Way { list, parts }, Vec::new());
+    let way = Way { list, parts };
+    let mut failures = Vec::new();
     for &operation in Operation::VARIANTS.iter().filter(|operation| operation.is_offered_by(way)) {
-        let (servers, operations) = (servers_for(operation), vec![operation]);
+        let servers = servers_for(operation);
+        let operations = vec![operation];
         let story = Story {
             way,
             servers,

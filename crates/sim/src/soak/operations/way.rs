@@ -166,7 +166,8 @@ impl Settings {
     }
 
     fn builder(&self, number: u64) -> Result<ServerBuilder, BoxError> {
-        let (builder, addresses) = (Server::builder(&self.dir), addresses(&self.list));
+        let builder = Server::builder(&self.dir);
+        let addresses = addresses(&self.list);
         let builder = match self.way.list {
             Listing::Seeds => {
                 let builder = if self.founds_from_backup { builder.found_from(BACKUP) } else { builder };
@@ -209,8 +210,10 @@ impl Settings {
     }
 
     fn start_node(&self, number: u64, port: u16, host: &Host) -> Result<Node, BoxError> {
-        let (platform, mut config) = (simulated_platform().ok_or("this is no host")?, self.config(number)?);
-        (config.timing, config.limits) = (timing(), limits());
+        let platform = simulated_platform().ok_or("this is no host")?;
+        let mut config = self.config(number)?;
+        config.timing = timing();
+        config.limits = limits();
         config.set_founds_when_all_are_new(self.may_found);
         if self.may_found && self.way == Way::BINARY {
             bootstrap_as_with_zoo_cfg(&mut config);
@@ -221,7 +224,8 @@ impl Settings {
         simulate_machines(&mut config);
         let peers = addresses(&self.list).into_iter().map(|(id, at)| (ServerId::new(id), at)).collect();
         let transport = Arc::new(own_parts::links(number, port, &peers)?);
-        let (dir, options) = (Path::new(&self.dir), platform.file_options(CLUSTER, config.server));
+        let dir = Path::new(&self.dir);
+        let options = platform.file_options(CLUSTER, config.server);
         let mut storage: Arc<dyn Storage> =
             Arc::new(FileStorage::open_inline(platform.directory(dir)?, options)?);
         let starting =

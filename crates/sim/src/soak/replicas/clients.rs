@@ -32,8 +32,9 @@ pub(super) async fn work(service: &Service, index: usize, server: &Server) {
     let clients = Clients { service, index };
     let sessions = async {
         while let Ok(client) = server.client() {
-            let (writes, lock, shards) =
-                (clients.write(&client), clients.lock(&client), clients.own_shards(&client));
+            let writes = clients.write(&client);
+            let lock = clients.lock(&client);
+            let shards = clients.own_shards(&client);
             // Each ends with its session.
             let _errors = join3(writes, lock, shards).await;
             service.world.sleep(millis(100)).await;
@@ -66,7 +67,8 @@ impl Clients<'_> {
 
     /// Keeps writing, until a write fails.
     pub(super) async fn write(self, client: &Client) -> Result<(), ClientError> {
-        let (service, mut rng) = (self.service, self.service.world.fork_rng());
+        let service = self.service;
+        let mut rng = self.service.world.fork_rng();
         loop {
             service.ledger.write(client, service.setup.is_web_service && rng.chance(1, 2)).await?;
             service.world.sleep(millis(500 + rng.below(1_000))).await;
@@ -74,7 +76,8 @@ impl Clients<'_> {
     }
 
     async fn lock(self, client: &Client) -> Result<(), RecipeError> {
-        let (world, mut rng) = (&self.service.world, self.service.world.fork_rng());
+        let world = &self.service.world;
+        let mut rng = self.service.world.fork_rng();
         let (true, Some(holders)) = (self.service.setup.uses_recipes, self.service.holders.last()) else {
             return Ok(());
         };

@@ -79,7 +79,9 @@ impl Combined {
             session.spawn(all.clone().check_order());
         }
 
-        let (own, inside, in_order) = (all.clone(), session.clone(), Queue::new(client, IN_ORDER)?);
+        let own = all.clone();
+        let inside = session.clone();
+        let in_order = Queue::new(client, IN_ORDER)?;
         session.lead(Leadership::new(client, "/combined/job")?, move |_| {
             let own = own.clone();
             inside.consume(in_order.clone(), move |item| own.clone().book(item));
@@ -88,7 +90,8 @@ impl Combined {
         let own = all.clone();
         session.consume(Queue::new(client, DELAYED)?, move |item| own.clone().check_delay(item));
 
-        let (inside, shards) = (session.clone(), Shards::new(client, "/combined/shards", 2)?);
+        let inside = session.clone();
+        let shards = Shards::new(client, "/combined/shards", 2)?;
         session.spawn(async move {
             let address = inside.client().connected().await?.to_string();
             inside.serve_shards(shards, address, move |shard| all.clone().damage(shard)).await?;
@@ -191,7 +194,8 @@ impl Combined {
         let client = &self.client;
         let version = client.get(COUNT).await?.stat.version;
         self.pause(300).await;
-        let (count, before) = (version + 1, client.put("/combined/time", "").await?.mtime.as_millis());
+        let count = version + 1;
+        let before = client.put("/combined/time", "").await?.mtime.as_millis();
         let multi = client
             .multi()
             .set(COUNT, count.to_string(), ExpectedVersion::Exactly(version))
@@ -237,7 +241,8 @@ impl Combined {
     }
 
     async fn check_delay(self, item: Item) -> Result<(), BoxError> {
-        let (before, claim): (i64, _) = (std::str::from_utf8(item.data())?.parse()?, item.guard().path());
+        let before: i64 = std::str::from_utf8(item.data())?.parse()?;
+        let claim = item.guard().path();
         let added =
             self.client.get(format!("{DELAYED}/entries/{}", claim.name())).await?.stat.ctime.as_millis();
         // The ensemble's time can step back in a failover.

@@ -36,7 +36,8 @@ pub(super) fn with_names(service: &Service, time: Duration) -> Duration {
 
 /// Heals the service. All replicas must then become ready, and a write must succeed, unless a quorum of the voters has lost its disks.
 pub(super) async fn recovery(service: &Service) -> Result<(), Excused> {
-    let (began, earlier_writes) = (service.world.now(), service.ledger.lock().begun);
+    let began = service.world.now();
+    let earlier_writes = service.ledger.lock().begun;
     // A replica may not have noticed the last fault yet. Only a new write shows that there is a quorum.
     let has_recovered =
         |state: &State| state.is_ready() && service.ledger.lock().acknowledged.last() > Some(&earlier_writes);
@@ -151,8 +152,8 @@ pub(super) async fn votes_move(service: &Service) {
 /// Checks a replica that has just become ready in a calm world: it votes, or all voters run.
 pub(super) fn next_may_go(service: &Service, index: usize) {
     let state = service.lock();
-    let (present, leader) =
-        (state.present(), state.foundings.serving().and_then(|cluster| state.leader_of(cluster)));
+    let present = state.present();
+    let leader = state.foundings.serving().and_then(|cluster| state.leader_of(cluster));
     let voters =
         leader.map_or(0, |(_, members)| members.members().filter(|(_, member)| member.voting).count());
     drop(state);
@@ -202,7 +203,8 @@ pub(super) async fn votes_come_home(service: &Service) {
         let votes_in = |zone| voters.iter().filter(|(index, ..)| service.zone_of(*index) == zone).count();
         let is_in_place = |(voter, voter_id, _): &(usize, ServerId, bool)| {
             observers.iter().all(|(observer, observer_id, _)| {
-                let (own, other) = (service.zone_of(*voter), service.zone_of(*observer));
+                let own = service.zone_of(*voter);
+                let other = service.zone_of(*observer);
                 if own == other { voter_id < observer_id } else { votes_in(own) <= votes_in(other) + 1 }
             })
         };

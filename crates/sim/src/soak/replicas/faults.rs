@@ -19,7 +19,8 @@ pub(super) async fn inject(service: &Service) -> Infallible {
 }
 
 async fn one_by_one(service: &Service) -> Infallible {
-    let (world, mut rng) = (&service.world, service.world.fork_rng());
+    let world = &service.world;
+    let mut rng = service.world.fork_rng();
     let longest_gap = seconds(pick(&mut rng, [4, 15, 60]));
     let mut gap = if rng.chance(1, 3) {
         up_to(&mut rng, millis(300))

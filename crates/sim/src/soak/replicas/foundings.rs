@@ -76,7 +76,8 @@ pub(super) fn witnessed(
     conditions: &Conditions,
 ) -> Option<ClusterId> {
     let ((cluster, _), (member_since, _)) = other.member.zip(other.process.server.as_ref())?;
-    let (own_start, other_start) = (founder.process.started, other.process.started);
+    let own_start = founder.process.started;
+    let other_start = other.process.started;
     let undisturbed = founder.disturbed_until.max(other.disturbed_until);
     let reached = undisturbed.max(other_start + conditions.name_lag);
     let was_there_first = reached <= own_start;

@@ -31,7 +31,8 @@ pub(super) async fn work(service: &Service, index: usize, server: &Server) {
 
 /// Demands that each replica writes with `shared_client`, and that the items in the queue get done.
 pub(super) async fn demand_progress(service: &Service) {
-    let (began, items) = (service.world.now(), service.items.waiting());
+    let began = service.world.now();
+    let items = service.items.waiting();
     let have_written = |state: &State| {
         let mut desired = state.replicas.iter().filter(|replica| replica.is_desired);
         desired.all(|replica| replica.process.shared_write.is_some_and(|(_, at)| at >= began))
@@ -57,7 +58,8 @@ pub(super) fn handle_expiry(service: &Service, session: SessionId) {
 
 /// Sends one request after the other. Some callers give up almost at once.
 async fn send_requests(service: &Service, index: usize, server: &Server) {
-    let (world, mut rng) = (&service.world, service.world.fork_rng());
+    let world = &service.world;
+    let mut rng = service.world.fork_rng();
     loop {
         let limit = millis(pick(&mut rng, [2, 500, 10_000, 10_000]));
         let _may_fail = world.timeout(limit, write(service, index, server)).await;
@@ -81,7 +83,9 @@ async fn write(service: &Service, index: usize, server: &Server) -> Result<(), C
 
 /// Puts and takes items until the session ends.
 async fn use_queue(service: &Service, client: &Client) -> Result<(), RecipeError> {
-    let (world, items, mut rng) = (&service.world, &service.items, service.world.fork_rng());
+    let world = &service.world;
+    let items = &service.items;
+    let mut rng = service.world.fork_rng();
     let queue = Queue::new(client, "/queue")?;
     let mut consumer = queue.consumer();
     loop {
@@ -91,7 +95,8 @@ async fn use_queue(service: &Service, client: &Client) -> Result<(), RecipeError
             items.put(number);
         }
         // An item can arrive late, so only what was known before the call counts.
-        let (done_before, items_due) = (items.done_count(), service.lock().items_due.clone());
+        let done_before = items.done_count();
+        let items_due = service.lock().items_due.clone();
         let Some(item) = world.timeout(seconds(5), consumer.take()).await.transpose()? else { continue };
         let number = <[u8; 8]>::try_from(&**item.data()).map_or(u64::MAX, u64::from_be_bytes);
         if let Err(what) = items.taken(number, done_before) {

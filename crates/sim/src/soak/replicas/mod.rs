@@ -76,7 +76,8 @@ impl Swarm {
 async fn operate(service: &Service) {
     service.note("setup", || format!("{:?} {:?}", service.setup, service.conditions));
     let workers = Workers::start(service);
-    let (second, story) = (pin!(service.second_ensemble()), pin!(Operator::new(service).work(&workers)));
+    let second = pin!(service.second_ensemble());
+    let story = pin!(Operator::new(service).work(&workers));
     let ended = select(second, story).await;
     workers.stop();
     match ended {

@@ -41,7 +41,8 @@ impl<'a> Operator<'a> {
     }
 
     pub(super) async fn work(mut self, workers: &Workers) -> Result<(), Excused> {
-        let (service, setup) = (self.service, &self.service.setup);
+        let service = self.service;
+        let setup = &self.service.setup;
         if setup.is_calm {
             self.deploy().await?;
         } else {
@@ -78,7 +79,8 @@ impl<'a> Operator<'a> {
     }
 
     async fn deploy(&mut self) -> Result<(), Excused> {
-        let (service, setup) = (self.service, &self.service.setup);
+        let service = self.service;
+        let setup = &self.service.setup;
         let longest_gap = millis(pick(&mut self.rng, [0, 2, 2, 50, 3_000]));
         for _ in 0..setup.replicas {
             add_replica(service);
@@ -133,9 +135,11 @@ impl<'a> Operator<'a> {
 
     /// Replaces all replicas. Each new one is ready before an old one is asked to end.
     async fn roll_with_surge(&mut self) {
-        let (surge, awaits_ends, order) =
-            (pick(&mut self.rng, [1, 1, 2, 3]), self.rng.chance(1, 2), self.removal());
-        let (old, service) = (self.shuffled(), self.service);
+        let surge = pick(&mut self.rng, [1, 1, 2, 3]);
+        let awaits_ends = self.rng.chance(1, 2);
+        let order = self.removal();
+        let old = self.shuffled();
+        let service = self.service;
         self.begin("rollout_with_surge", format!("{old:?}, {surge} at a time, {order:?}"));
         let rollout = async {
             let mut ending = Vec::new();
@@ -156,8 +160,9 @@ impl<'a> Operator<'a> {
 
     /// Restarts all replicas. Each is ready again before the next one is asked to end.
     async fn roll_in_place(&mut self) {
-        let (all, service, longest_gap) =
-            (self.shuffled(), self.service, millis(pick(&mut self.rng, [0, 500, 7_000])));
+        let all = self.shuffled();
+        let service = self.service;
+        let longest_gap = millis(pick(&mut self.rng, [0, 500, 7_000]));
         let gaps: Vec<_> = all.iter().map(|_| up_to(&mut self.rng, longest_gap)).collect();
         let voters = service.lock().voters;
         let is_safe = all.len() >= voters.max(2) && (voters >= 3 || service.setup.replace_after.is_some());
@@ -202,7 +207,9 @@ impl<'a> Operator<'a> {
 
     /// Ends any replicas at once. Only replicas that leave may be missed as voters.
     async fn scale_down(&mut self) {
-        let (mut removed, service, order) = (self.shuffled(), self.service, self.removal());
+        let mut removed = self.shuffled();
+        let service = self.service;
+        let order = self.removal();
         let fewest = if order == Order::Leave && self.rng.chance(1, 4) { 1 } else { service.lock().voters };
         let spare = removed.len().saturating_sub(fewest);
         if spare == 0 {
@@ -215,7 +222,8 @@ impl<'a> Operator<'a> {
 
     /// Changes the number of voters, by a call or by a rollout with another setting.
     async fn change_voters(&mut self) {
-        let (service, all) = (self.service, self.shuffled());
+        let service = self.service;
+        let all = self.shuffled();
         let voters = pick(&mut self.rng, [1, 3, 5]);
         let Some(caller) = all.first().filter(|_| voters <= all.len()) else { return };
         if voters == service.lock().setting || self.rng.chance(1, 2) {
@@ -234,11 +242,12 @@ impl<'a> Operator<'a> {
 
     /// Stops all replicas at once, and starts them again.
     async fn restart_all(&mut self) {
-        let (all, service) = (self.shuffled(), self.service);
+        let all = self.shuffled();
+        let service = self.service;
         self.begin("restart_all", format!("{all:?}"));
         // The last service to stop has no quorum for the close of its session.
-        let (gap, was_undisturbed) =
-            (millis(if service.setup.is_whole { 100 } else { 0 }), service.is_undisturbed());
+        let gap = millis(if service.setup.is_whole { 100 } else { 0 });
+        let was_undisturbed = service.is_undisturbed();
         let stop = async |(index, place): (&usize, u32)| {
             service.world.sleep(gap * place).await;
             end(service, *index, Order::Stop).await;
@@ -255,7 +264,8 @@ impl<'a> Operator<'a> {
 
     /// Kills a replica or a whole zone, and replaces it. If the quorum stays, the votes may have to move first.
     async fn lose_machines(&mut self) {
-        let (service, setup) = (self.service, &self.service.setup);
+        let service = self.service;
+        let setup = &self.service.setup;
         let Some(first) = faults::victim(service, &mut self.rng) else { return };
         let takes_zone = setup.zones > 0 && self.rng.chance(1, 3);
         let mut lost = service.desired();
@@ -287,14 +297,18 @@ impl<'a> Operator<'a> {
     async fn restore_an_image(&mut self) {
         let (service, Some(index)) = (self.service, self.dispensable()) else { return };
         self.begin("restore_image", format!("{index}"));
-        let (image, member) = (self.image_of(index), service.with(index, |replica| replica.member));
+        let image = self.image_of(index);
+        let member = service.with(index, |replica| replica.member);
         service.world.sleep(seconds(1 + self.rng.below(4))).await;
         if self.rng.chance(1, 2) {
             end(service, index, Order::Stop).await;
         }
         service.wipe(index);
         self.install(index, &image);
-        service.with(index, |replica| (replica.member, replica.is_restored) = (member, true));
+        service.with(index, |replica| {
+            replica.member = member;
+            replica.is_restored = true;
+        });
         self.sleep_up_to(seconds(8)).await;
         service.revive(index);
     }

@@ -69,7 +69,8 @@ impl Program {
     }
 
     fn builder(&self, ip: IpAddr) -> ServerBuilder {
-        let (setup, is_restored) = (&self.service.setup, self.with(|replica| replica.is_restored));
+        let setup = &self.service.setup;
+        let is_restored = self.with(|replica| replica.is_restored);
         let host = if setup.uses_host_names { self.name() } else { ip.to_string() };
         let state = self.service.lock();
         let mut builder = Server::builder(DIR)
@@ -148,7 +149,8 @@ impl Program {
             join(self.probe(server.node()), clients::work(&self.service, self.index, server))
                 .then(|_| pending())
         );
-        let (stopped, obeyed) = (pin!(server.stopped().map(Err)), pin!(self.obey(server, orders).map(Ok)));
+        let stopped = pin!(server.stopped().map(Err));
+        let obeyed = pin!(self.obey(server, orders).map(Ok));
         let ended = select(stopped, obeyed).map(|ended| ended.factor_first().0);
         select(ended, work).await.factor_first().0
     }
@@ -184,7 +186,8 @@ impl Program {
 
     /// Asks the server again and again whether it is ready.
     async fn probe(&self, node: &Node) {
-        let (world, mut was_ready) = (&self.service.world, false);
+        let world = &self.service.world;
+        let mut was_ready = false;
         loop {
             let asked = world.now();
             let Ok(is_ready) = node.is_ready().await else { return };
@@ -206,7 +209,8 @@ impl Program {
     }
 
     async fn stop(&self, server: Server) {
-        let (world, began) = (&self.service.world, self.service.world.now());
+        let world = &self.service.world;
+        let began = self.service.world.now();
         let limit = demands::stop_time(&self.service);
         if world.timeout(limit, server.stop()).await.is_none()
             && self.with(|replica| replica.paused_until < began)
@@ -241,7 +245,9 @@ impl Program {
 impl Monitor for Program {
     fn attach(&self, connector: NodeConnector) {
         let Some(node) = connector.upgrade() else { return };
-        let (service, cluster, now) = (&self.service, node.cluster(), self.service.world.now());
+        let service = &self.service;
+        let cluster = node.cluster();
+        let now = self.service.world.now();
         let is_own = service
             .world
             .inner()
@@ -267,8 +273,8 @@ impl Monitor for Program {
         });
         self.with(|replica| {
             replica.member = Some((cluster, node.server()));
-            (replica.process.server, replica.process.is_first_founder) =
-                (Some((now, connector)), is_first_founder);
+            replica.process.server = Some((now, connector));
+            replica.process.is_first_founder = is_first_founder;
         });
     }
 
@@ -286,7 +292,8 @@ impl Monitor for Program {
     }
 
     fn turn(&self, _: Now, status: &Status) {
-        let (service, now) = (&self.service, self.service.world.now());
+        let service = &self.service;
+        let now = self.service.world.now();
         let begins_to_serve = self.with(|replica| {
             let leads = status.serving && status.role == Role::Leading && status.next_members.is_none();
             replica.process.leads = leads.then(|| (status.epoch, Arc::clone(&status.members)));

@@ -26,8 +26,8 @@ pub(super) async fn work(
 ) -> Result<(), BoxError> {
     let mut rng = service.world.fork_rng();
     let queue = Queue::new(&client, "/rations/queue")?.with_bound(BOUND);
-    let (semaphore, counter) =
-        (Semaphore::new(&client, SEMAPHORE, PERMITS)?, Counter::new(&client, "/rations/count")?);
+    let semaphore = Semaphore::new(&client, SEMAPHORE, PERMITS)?;
+    let counter = Counter::new(&client, "/rations/count")?;
     let mut consumer = queue.consumer();
     let use_permit = || async {
         let permit = semaphore.acquire().await?;

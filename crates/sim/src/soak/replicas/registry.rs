@@ -25,7 +25,8 @@ pub(super) fn start(service: &Service, index: usize, session: &SessionScope) -> 
 }
 
 async fn call(service: Service, mut instances: Instances) -> Result<(), BoxError> {
-    let (world, mut rng) = (&service.world, service.world.fork_rng());
+    let world = &service.world;
+    let mut rng = service.world.fork_rng();
     loop {
         world.sleep(millis(1 + rng.below(500))).await;
         if !service.lock().requests_must_succeed {

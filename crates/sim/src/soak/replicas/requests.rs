@@ -19,7 +19,9 @@ pub(super) struct Open {
 
 /// Sends requests to a replica as a load balancer does: while it is ready, and for most of the drain's pause afterwards.
 pub(super) async fn send(service: &Service, index: usize, handle: &ServiceHandle<Router>, node: &Node) {
-    let (world, mut rng, mut until) = (&service.world, service.world.fork_rng(), None);
+    let world = &service.world;
+    let mut rng = service.world.fork_rng();
+    let mut until = None;
     loop {
         world.sleep(millis(1 + rng.below(500))).await;
         // If all replicas stop, the shards get no new owners.

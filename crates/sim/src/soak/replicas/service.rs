@@ -130,7 +130,9 @@ impl Service {
         }
         self.on_host(index, Host::wipe_disk);
         self.with(index, |replica| {
-            (replica.member, replica.is_restored, replica.must_be_emptied) = (None, false, false)
+            replica.member = None;
+            replica.is_restored = false;
+            replica.must_be_emptied = false;
         });
         let mut state = self.lock();
         state.lost_while_founding += usize::from(state.foundings.serving().is_none());

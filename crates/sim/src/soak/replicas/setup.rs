@@ -98,7 +98,9 @@ pub(super) enum Extra {
 
 impl WorldSetup {
     pub(super) fn draw(rng: &mut SeededRng) -> Self {
-        let (has_neighbour, is_named, uses_tls) = (rng.chance(1, 9), rng.chance(1, 3), rng.chance(1, 16));
+        let has_neighbour = rng.chance(1, 9);
+        let is_named = rng.chance(1, 3);
+        let uses_tls = rng.chance(1, 16);
         let mut services = vec![Setup { is_named, uses_tls, ..Setup::draw(rng) }];
         if has_neighbour {
             let (replicas, voters) = pick(rng, [(2, 1), (3, 3)]);
@@ -141,8 +143,8 @@ impl WorldSetup {
         };
         for setup in services.iter_mut().take(1).filter(|setup| setup.replace_after.is_some()) {
             setup.is_whole = rng.chance(2, 5);
-            (setup.drain_pause, setup.job_fails) =
-                (millis(pick(rng, [0, 500, 2_000, 6_000])), rng.chance(1, 2));
+            setup.drain_pause = millis(pick(rng, [0, 500, 2_000, 6_000]));
+            setup.job_fails = rng.chance(1, 2);
         }
         if let [setup] = services.as_mut_slice() {
             setup.is_web_service = rng.chance(1, 3) && setup.is_whole;

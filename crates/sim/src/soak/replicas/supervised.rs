@@ -13,7 +13,8 @@ use super::service::{RunStage, Service, State};
 use crate::CoveragePoint;
 
 pub(super) fn start(service: &Service, index: usize, session: &SessionScope) -> Result<(), BoxError> {
-    let (queue, for_runs) = (Queue::new(session.client(), "/queue")?, service.clone());
+    let queue = Queue::new(session.client(), "/queue")?;
+    let for_runs = service.clone();
     for _ in 0..=service.world.fork_rng().below(4) {
         let service = service.clone();
         session.consume(queue.clone(), move |item| handle(service.clone(), item));
@@ -32,7 +33,8 @@ pub(super) fn start(service: &Service, index: usize, session: &SessionScope) -> 
 pub(super) async fn demand_progress(service: &Service) {
     let last_due = |state: &State| state.last_run.map(|(due, _)| due);
     let combined = *service.combined.lock();
-    let (before, items) = (last_due(&service.lock()), service.items.waiting());
+    let before = last_due(&service.lock());
+    let items = service.items.waiting();
     if !service.within(seconds(90), |state| last_due(state) > before).await {
         violated(service, "ScheduleIsKept", "the periodic job has stopped");
     }

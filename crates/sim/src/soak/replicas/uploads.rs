@@ -46,7 +46,8 @@ pub(super) fn start(
 impl Uploads {
     /// Sends one request after the other during each planned change.
     async fn send(self, ip: IpAddr) {
-        let (world, mut rng) = (&self.service.world, self.service.world.fork_rng());
+        let world = &self.service.world;
+        let mut rng = self.service.world.fork_rng();
         while !self.is_past_pause() {
             let is_planned = self.service.lock().requests_must_succeed;
             if is_planned {

@@ -16,7 +16,8 @@ const GRACE_PERIOD: Duration = Duration::from_secs(30);
 impl World {
     /// Injects a fault into its victim, if that runs, and starts the task that heals it.
     pub(super) fn inject(&self, began: Time, mut strike: Strike, call: &str) {
-        let (chaos, timeline) = (self.inner().chaos.clone(), self.inner().timeline.clone());
+        let chaos = self.inner().chaos.clone();
+        let timeline = self.inner().timeline.clone();
         let Some(actor) = strike.victim else { return };
         let Some(victim) = Victim::of(self, actor) else {
             chaos.lock().victims.remove(&actor);

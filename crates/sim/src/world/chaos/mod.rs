@@ -153,7 +153,8 @@ impl World {
     }
 
     async fn run_round(self, method: Method, duration: Duration, caller: Weak<()>) {
-        let (chaos, began) = (&self.inner().chaos, self.now());
+        let chaos = &self.inner().chaos;
+        let began = self.now();
         chaos.lock().round += 1;
         chaos.lock().with_server.clear();
         let round = chaos.lock().round;
@@ -202,7 +203,8 @@ impl World {
 
     /// Injects faults for the time `length` after each of the next expiries. A caller that has stopped waiting expects no more faults.
     async fn inject_aftershocks(&self, began: Time, length: Duration, caller: &Weak<()>) {
-        let (chaos, timeline) = (&self.inner().chaos, &self.inner().timeline);
+        let chaos = &self.inner().chaos;
+        let timeline = &self.inner().timeline;
         let round = chaos.lock().round;
         for _ in 0..LATE_EXPIRIES {
             let mut counted = self.now();
@@ -290,7 +292,8 @@ impl World {
 
     /// Injects the faults that meet their calls, until `after` the start.
     async fn inject_hits(&self, began: Time, after: Duration) {
-        let (chaos, executor) = (&self.inner().chaos, self.inner().executor());
+        let chaos = &self.inner().chaos;
+        let executor = self.inner().executor();
         let hit = || poll_fn(|context| chaos.poll(context, |state| !state.hits.is_empty()));
         while let Either::Left(_) = select(hit(), executor.sleep_until(began + after)).await {
             let hits = chaos.lock().take_hits();
@@ -300,8 +303,9 @@ impl World {
 
     /// Chooses the leader, any server, or any process.
     fn choose_victim(&self, lot: u64) -> Option<Actor> {
-        let (mut rng, servers, chaos) =
-            (SeededRng::seed_from_u64(lot), self.running_servers(), self.inner().chaos.lock());
+        let mut rng = SeededRng::seed_from_u64(lot);
+        let servers = self.running_servers();
+        let chaos = self.inner().chaos.lock();
         let wanted = rng.below(6);
         let is_wanted = |actor: &Actor| match wanted {
             0 => servers.get(actor).is_some_and(|status| status.role == Role::Leading),

@@ -19,14 +19,16 @@ pub(crate) fn shrink(mut struck: Vec<Strike>, mut attempt: impl FnMut(Vec<Strike
     if struck.is_empty() || attempt(Vec::new()).is_some() {
         return;
     }
-    let (rng, mut misses) = (&mut SeededRng::seed_from_u64(0), 0);
+    let rng = &mut SeededRng::seed_from_u64(0);
+    let mut misses = 0;
     for _ in 0..MAX_ATTEMPTS {
         let count = struck.len();
         if count <= 1 || misses >= PATIENCE * count {
             return;
         }
         // In turns: one fault alone, all but one, and a random half. The latest faults are the likeliest causes.
-        let (way, turn) = (misses % 3, misses / 3);
+        let way = misses % 3;
+        let turn = misses / 3;
         let chosen = count - 1 - turn % count;
         let mut keeps = |index| match way {
             0 => index == chosen,
@@ -38,7 +40,10 @@ pub(crate) fn shrink(mut struck: Vec<Strike>, mut attempt: impl FnMut(Vec<Strike
         let delay = if turn < count { Duration::ZERO } else { up_to(rng, Duration::from_millis(300)) };
         fewer.iter_mut().for_each(|strike| strike.after += delay);
         match Some(fewer).filter(|fewer| !fewer.is_empty()).and_then(&mut attempt) {
-            Some(fewer) => (struck, misses) = (fewer, 0),
+            Some(fewer) => {
+                struck = fewer;
+                misses = 0;
+            }
             None => misses += 1,
         }
     }

@@ -130,7 +130,9 @@ impl Strike {
         let ends_process = matches!(effect, Effect::Crash | Effect::PowerLoss | Effect::Shutdown);
         let expires = rng.chance(if ends_process { 1 } else { 4 }, 10);
         let least = Duration::from_millis(if expires { 200 << rng.below(3) } else { 25 << rng.below(7) });
-        let (length, skips, lot) = (least + up_to(rng, least), rng.below(6), rng.next_u64());
+        let length = least + up_to(rng, least);
+        let skips = rng.below(6);
+        let lot = rng.next_u64();
         Self { round, after, moment, skips, effect, expires, length, lot, victim: None, call: None }
     }
 }

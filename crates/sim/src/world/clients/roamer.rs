@@ -58,7 +58,8 @@ enum Sent {
 impl World {
     /// Starts a new process, in which a [`Roamer`] works for `duration`.
     pub(crate) fn roam(&self, duration: Duration) {
-        let (process, mut rng) = (self.process(), self.fork_rng());
+        let process = self.process();
+        let mut rng = self.fork_rng();
         let session_timeout = Duration::from_millis(1_000 << rng.below(4));
         let mut roamer = Roamer::new(&process, rng, session_timeout);
         process.spawn(async move { roamer.roam_for(duration).await });

@@ -60,7 +60,8 @@ impl ClientLinks {
         // With one address, the seed decides nothing.
         let mut dialler: Box<dyn Dialler> =
             Box::new(self.network_dialler(&[server], &ClientOptions::new([0; 32]))?);
-        let (client_end, request) = (self.perfect(), request.clone());
+        let client_end = self.perfect();
+        let request = request.clone();
         let number = self.check.connection(self.client, &request);
         let (connection, ServerEnd { mut inbound, outbound }) = super::connection_pair(ClientId::new(0));
         self.executor.spawn(Actor::Client(self.client), "connection", async move {
@@ -83,7 +84,8 @@ impl ClientLinks {
     fn network_dialler(&self, servers: &[ServerId], options: &ClientOptions) -> Option<NetworkDialler> {
         let timers = Arc::clone(self.timers.as_ref()?);
         let network = Arc::new(ByteNetwork { links: self.clone(), timers: Arc::clone(&timers) });
-        let (executor, actor) = (self.executor.clone(), Actor::Client(self.client));
+        let executor = self.executor.clone();
+        let actor = Actor::Client(self.client);
         let spawn: Spawn =
             Arc::new(move |task| drop(executor.spawn(actor, "remote connection", timers.provide_to(task))));
         let addresses = servers.iter().map(|server| server.number().to_string()).collect();
@@ -166,7 +168,8 @@ impl ByteNetwork {
     fn carry(&self, client: DuplexStream, server: DuplexStream) -> impl Future<Output = ()> + Send + use<> {
         let (from_client, to_client) = tokio::io::split(client);
         let (from_server, to_server) = tokio::io::split(server);
-        let (links, timers) = (self.links.clone(), Arc::clone(&self.timers));
+        let links = self.links.clone();
+        let timers = Arc::clone(&self.timers);
         async move {
             let up = carry_one_way(&links, from_client, to_server);
             let down = carry_one_way(&links, from_server, to_client);

@@ -24,7 +24,8 @@ impl World {
     /// serves has to acknowledge writes.
     pub(crate) fn write_at_each_server(&self, end: Time) {
         for server in self.servers() {
-            let (world, process) = (self.clone(), self.process());
+            let world = self.clone();
+            let process = self.process();
             self.spawn(async move {
                 let connect = || process.client_of(&[server.id()], world.client_options());
                 world.write_to_ledger_with(connect, Duration::from_millis(150), end).await;
@@ -99,7 +100,8 @@ impl World {
         if let Some(first) = missing.first()
             && lost.is_none()
         {
-            let (count, all) = (missing.len(), acknowledged.len());
+            let count = missing.len();
+            let all = acknowledged.len();
             let what = format!(
                 "{count} of {all} acknowledged writes are no longer on any disk; the first is w-{first:08}"
             );

@@ -331,7 +331,8 @@ impl World {
         };
         // Votes of the last election may still be in flight.
         self.sleep(QUIET_TIME / 2).await;
-        let (mut before, mut after) = (sample(), sample());
+        let mut before = sample();
+        let mut after = sample();
         for _ in 0..SETTLE_PERIODS {
             before = sample();
             self.sleep(QUIET_TIME).await;
@@ -345,7 +346,8 @@ impl World {
         if before.leadership != after.leadership && self.has_bad_link() {
             self.demand_last_leader().await?;
         } else if before.leadership != after.leadership {
-            let (before, after) = (before.leadership, after.leadership);
+            let before = before.leadership;
+            let after = after.leadership;
             let what =
                 format!("leader and newest epoch changed from {before:?} to {after:?} without a fault");
             return Err(Failure::Violated { at: self.now(), invariant: "StableLeader", what });
@@ -381,7 +383,8 @@ impl World {
     }
 
     fn has_bad_link(&self) -> bool {
-        let (network, servers) = (self.network(), self.servers());
+        let network = self.network();
+        let servers = self.servers();
         let is_bad =
             |from, to| !network.is_connected(from, to) || network.faults(from, to) != LinkFaults::default();
         servers.iter().any(|from| servers.iter().any(|to| is_bad(from.id(), to.id())))
@@ -471,7 +474,8 @@ mod tests {
     fn demand_after_missing(writes: usize) -> Result<(), Failure> {
         let mut config =
             WorldConfig { disk_latency: Latency::fixed(Duration::from_millis(20)), ..WorldConfig::default() };
-        (config.limits.snapshot_chunk, config.limits.log_window) = (16, 1);
+        config.limits.snapshot_chunk = 16;
+        config.limits.log_window = 1;
         let world = World::with(11, config);
         let core = all(&world);
         let outcome = world.run(async {
@@ -579,7 +583,9 @@ mod tests {
     /// snapshot in small chunks.
     fn demand_with_full_disk(fault: impl Fn(&World)) -> Result<(), Failure> {
         let mut config = WorldConfig::default();
-        (config.limits.snapshot_chunk, config.limits.snapshot_every, config.limits.log_window) = (16, 2, 1);
+        config.limits.snapshot_chunk = 16;
+        config.limits.snapshot_every = 2;
+        config.limits.log_window = 1;
         config.files.preallocate = 0;
         let world = World::with(11, config);
         let outcome = world.run(async {
@@ -613,9 +619,13 @@ mod tests {
 
     #[test]
     fn unanswered_request_is_reported() {
-        let (server, client) = (ServerId::new(1), ClientId::new(7));
+        let server = ServerId::new(1);
+        let client = ClientId::new(7);
         let request = |world: &World| {
-            let (resume, timeout_millis, last_seen, identities) = (None, 1_000, Zxid::ZERO, Vec::new());
+            let resume = None;
+            let timeout_millis = 1_000;
+            let last_seen = Zxid::ZERO;
+            let identities = Vec::new();
             let session =
                 SessionRequest { resume, timeout_millis, last_seen, identities, accepts_read_only: false };
             let ping = ClientRequest { client, tag: 1, request: Request::Ping };

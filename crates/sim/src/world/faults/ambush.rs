@@ -190,7 +190,8 @@ impl Ambush {
     /// Partitions and pauses the client's server, while the others continue without it. It notices that only when it can rejoin
     /// them. A former leader then needs a TRUNC, and a server that has missed much needs a SNAP.
     async fn freeze(&mut self, own: ServerId, leader: ServerId) {
-        let (others, timing) = (self.others(own), self.world.inner().config.timing.clone());
+        let others = self.others(own);
+        let timing = self.world.inner().config.timing.clone();
         others.iter().for_each(|other| self.world.apply(Fault::Partition(*other, own)));
         self.client.send_writes().await;
         self.listen_up_to(40).await;

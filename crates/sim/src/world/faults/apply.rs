@@ -155,7 +155,8 @@ impl World {
         }
         self.network().set_all_faults(plan.links);
         for (at, fault) in &plan.faults {
-            let (world, fault) = (self.weak(), *fault);
+            let world = self.weak();
+            let fault = *fault;
             self.inner().executor().at(*at, move || {
                 if let Some(world) = world.upgrade() {
                     world.apply(fault);

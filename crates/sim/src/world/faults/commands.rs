@@ -135,7 +135,8 @@ impl World {
             &FoundingOptions,
         ) -> Result<(), BackupError>,
     ) -> bool {
-        let (new, min_epoch) = (SimDisk::new(), Epoch::new(min_epoch));
+        let new = SimDisk::new();
+        let min_epoch = Epoch::new(min_epoch);
         let Some(options) = self.with_machine(server, |machine| machine.storage_options()) else {
             return false;
         };

@@ -206,7 +206,8 @@ impl Drawing<'_> {
     }
 
     fn fault(&mut self, kind: FaultKind, at: Time) {
-        let (a, b) = (self.server(), self.server());
+        let a = self.server();
+        let b = self.server();
         let healed = at + self.duration();
         match kind {
             FaultKind::Partition => {

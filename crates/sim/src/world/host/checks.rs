@@ -121,7 +121,8 @@ impl AllChecks {
 
 impl EnsembleChecks {
     fn new(world: &World, config: &PeerConfig) -> Self {
-        let (inner, timing) = (world.inner(), &config.timing);
+        let inner = world.inner();
+        let timing = &config.timing;
         let checker = Checker::new(config.ensemble.members().map(|(server, member)| (server, member.voting)))
             .with_coverage(inner.coverage.clone());
         let reach = Reach::new(inner.executor().clone(), inner.network.clone());
@@ -168,10 +169,8 @@ impl EnsembleChecks {
         disk: Option<&SimDisk>,
     ) -> Arc<Run> {
         let dir = start.dir.zip(disk).map(|(dir, disk)| (dir.to_owned(), disk.edits()));
-        let (server, run) = (
-            start.config.server,
-            Arc::new(Run { host, dir, has_ended: false.into(), is_wiped: false.into() }),
-        );
+        let server = start.config.server;
+        let run = Arc::new(Run { host, dir, has_ended: false.into(), is_wiped: false.into() });
         let last = self.state.lock().last_runs.insert(server, Arc::clone(&run));
         if let Some(last) = &last {
             if last.host != host && !last.has_ended() {
@@ -185,7 +184,8 @@ impl EnsembleChecks {
             last.host == host && last.dir == run.dir && !last.is_wiped.load(Ordering::Relaxed)
         }) {
             self.checker.change_view(server, |view| {
-                (view.is_unknown, view.pending) = (true, None);
+                view.is_unknown = true;
+                view.pending = None;
                 view.damaged |= last.is_some();
             });
         }

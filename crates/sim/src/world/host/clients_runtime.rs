@@ -42,7 +42,8 @@ impl ClientsRuntime {
 
     /// Runs `work` as a part of this runtime: it spawns its tasks there, and hangs with them. Only one task may call this.
     pub(crate) async fn run<T>(&self, work: impl Future<Output = T>) -> T {
-        let (mut work, handle) = (pin!(work), self.handle.lock().clone());
+        let mut work = pin!(work);
+        let handle = self.handle.lock().clone();
         poll_fn(|context| {
             if self.hangs() {
                 self.waiting.register(context.waker());

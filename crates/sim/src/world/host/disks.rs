@@ -27,7 +27,8 @@ struct State {
 impl Disks {
     /// Returns the disk of a directory. Creates that directory and its parents.
     pub(super) fn get(&self, dir: &Path) -> SimDisk {
-        let (dir, mut state) = (normalised(dir), self.0.lock());
+        let dir = normalised(dir);
+        let mut state = self.0.lock();
         state.directories.extend(dir.ancestors().map(Path::to_owned));
         state.disks.entry(dir).or_default().clone()
     }
@@ -136,7 +137,8 @@ fn describe_loss(before: Option<Vec<u8>>, after: Option<Vec<u8>>, synced: Option
         (Some(before), Some(after)) => (before, after),
     };
     let intact = before.iter().zip(&after).take_while(|(one, other)| one == other).count();
-    let (old_len, new_len) = (before.len(), after.len());
+    let old_len = before.len();
+    let new_len = after.len();
     let what = if new_len == intact {
         format!("loses its bytes {intact}..{old_len}")
     } else if old_len == intact {

@@ -78,7 +78,8 @@ impl Connector for AnyServer {
         let &(host, server) = serving.get(chosen).ok_or(OpenError::Stopped)?;
         let connector = hosts.embedded.0.lock().get(&host).cloned().ok_or(OpenError::Stopped)?;
         let links = world.client_links(self.process).ok_or(OpenError::PermanentlyStopped)?;
-        let (network, process) = (hosts.network.clone(), self.process);
+        let network = hosts.network.clone();
+        let process = self.process;
         let gate = Arc::new(move |waker: &_| network.poll_connected(process, host, waker));
         // The next attempt may find a different server, so no refusal is permanent.
         links.open_through(gate, server, request, &connector).map_err(|_| OpenError::Stopped)

@@ -113,8 +113,11 @@ impl HostNetwork {
 
     /// Gives a new process its address.
     pub(super) fn attach(&self, world: &World, host: u64, name: &str) -> Interface {
-        let (mut state, pump, mut rng) = (self.0.lock(), Arc::<Signal>::default(), world.fork_rng());
-        let (process, started) = (state.processes.len(), world.now());
+        let mut state = self.0.lock();
+        let pump = Arc::<Signal>::default();
+        let mut rng = world.fork_rng();
+        let process = state.processes.len();
+        let started = world.now();
         let ip = state.address_for(host, started, &mut rng);
         state.owners.insert(ip, process);
         state.processes.push(Attached {

@@ -65,7 +65,9 @@ pub(super) struct End {
 pub(super) fn pair(route: Route, pumps: [Arc<Signal>; 2], rng: &mut SeededRng) -> (End, End) {
     let waiter = |pump: &Arc<Signal>| Waiter { waker: None, pump: Arc::clone(pump) };
     let mut pipe = |from, to| {
-        let (pieces, reader, writer) = (VecDeque::new(), waiter(to), waiter(from));
+        let pieces = VecDeque::new();
+        let reader = waiter(to);
+        let writer = waiter(from);
         Arc::new(Mutex::new(Pipe {
             pieces,
             len: 0,
@@ -79,7 +81,9 @@ pub(super) fn pair(route: Route, pumps: [Arc<Signal>; 2], rng: &mut SeededRng) -
             rng: rng.fork(),
         }))
     };
-    let (there, back, route) = (pipe(&pumps[0], &pumps[1]), pipe(&pumps[1], &pumps[0]), Arc::new(route));
+    let there = pipe(&pumps[0], &pumps[1]);
+    let back = pipe(&pumps[1], &pumps[0]);
+    let route = Arc::new(route);
     let near = End {
         route: Arc::clone(&route),
         index: 0,
@@ -122,7 +126,8 @@ impl End {
         buffer: &mut ReadBuf<'_>,
         limit: impl FnOnce(usize) -> usize,
     ) -> Poll<usize> {
-        let (pipe, now) = (&mut *self.incoming.lock(), self.route.executor.now());
+        let pipe = &mut *self.incoming.lock();
+        let now = self.route.executor.now();
         let arrived = pipe
             .pieces
             .front_mut()

@@ -46,7 +46,8 @@ pub(super) fn serve(world: &World, address: SocketAddr, stream: End) -> io::Resu
     let node = server.and_then(|server| server.node()).ok_or(io::ErrorKind::ConnectionRefused)?;
     let executor = world.inner().executor().clone();
     world.inner().executor().spawn(Actor::Server(node.server()), "remote client", async move {
-        let (timers, clients) = (Arc::new(TokioTimers::new(executor)?), RemoteClients::new(&node));
+        let timers = Arc::new(TokioTimers::new(executor)?);
+        let clients = RemoteClients::new(&node);
         select(
             pin!(timers.provide_to(clients.serve(stream, Vec::new(), |_| ()))),
             pin!(timers.keep_advancing()),

@@ -94,8 +94,10 @@ impl HostRuntime {
                 "a host cannot start inside a tokio runtime. {IN_RUNTIME_ADVICE}"
             )));
         }
-        let (idle, has_started_thread) = (Arc::<Signal>::default(), Arc::<AtomicBool>::default());
-        let (parks, starts) = (Arc::clone(&idle), Arc::clone(&has_started_thread));
+        let idle = Arc::<Signal>::default();
+        let has_started_thread = Arc::<AtomicBool>::default();
+        let parks = Arc::clone(&idle);
+        let starts = Arc::clone(&has_started_thread);
         let mut builder = Builder::new_current_thread();
         builder.enable_time().start_paused(true);
         builder.on_thread_park(move || parks.set());
@@ -112,7 +114,8 @@ impl HostRuntime {
             builder.build().map_err(|error| Failure::Misused(format!("tokio does not start: {error}")))?;
         let origin = (world.now(), runtime.block_on(async { Instant::now() }));
         let executor = world.inner().executor().clone();
-        let (timeline, observers) = (world.inner().timeline.clone(), world.observers_for(actor));
+        let timeline = world.inner().timeline.clone();
+        let observers = world.observers_for(actor);
         let name = timeline.lock().name(actor).into();
         Ok(Self {
             runtime,

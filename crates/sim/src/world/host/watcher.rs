@@ -126,14 +126,16 @@ impl HostWatcher {
 
     /// Returns the monitor for a server that starts now, and wraps its storage. `disk` has its directory.
     pub(super) fn observe(&self, start: Starting<'_>, disk: Option<SimDisk>) -> Option<Arc<dyn Monitor>> {
-        let (world, server) = (self.world.upgrade()?, start.config.server);
+        let world = self.world.upgrade()?;
+        let server = start.config.server;
         let checks = world.inner().hosts.checks.for_server(&world, &self.name, &start);
         if world.inner().ensemble.member(server).is_none() {
             world.inner().timeline.lock().names.insert(Actor::Server(server), Arc::clone(&self.name));
         }
         let run = checks.begin(&world, self.actor, &start, disk.as_ref());
         *start.storage = Arc::new(checks.storage(&world, server, Arc::clone(start.storage), disk));
-        let (host, probe) = (self.clone(), checks.probe(&world, start.config));
+        let host = self.clone();
+        let probe = checks.probe(&world, start.config);
         Some(Arc::new(ServerMonitor {
             host,
             checks,

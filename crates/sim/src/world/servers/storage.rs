@@ -129,7 +129,8 @@ impl Storage for SimStorage {
         if self.is_of_host && (is_copy || recovered.disk_state != DiskState::Intact) {
             self.checker.change_view(self.server, |view| {
                 view.damaged |= !view.is_unknown;
-                (view.is_unknown, view.pending) = (true, None);
+                view.is_unknown = true;
+                view.pending = None;
             });
         }
         if is_copy {
@@ -158,7 +159,8 @@ impl Storage for SimStorage {
     }
 
     async fn save_snapshot(&self, chunk: SnapshotChunk) -> Result<(), StorageError> {
-        let (zxid, last) = (chunk.zxid, chunk.last);
+        let zxid = chunk.zxid;
+        let last = chunk.last;
         let (before, after) = self.draw();
         self.wait(if last { before + self.disk.sync_delay() } else { before }).await;
         self.trace_result("save", self.inner.save_snapshot(chunk).await)?;

@@ -56,7 +56,8 @@ async fn quiet_client(world: &World, servers: &[&SimServer]) -> Client {
 
 /// Returns the leader and its two followers.
 async fn roles(world: &World) -> [SimServer; 3] {
-    let (leader, mut servers) = (world.leader().await.id(), world.servers());
+    let leader = world.leader().await.id();
+    let mut servers = world.servers();
     servers.sort_by_key(|server| server.id() != leader);
     servers.try_into().unwrap()
 }
@@ -234,7 +235,8 @@ fn leader_with_lossy_links_is_replaced_once() {
 #[test]
 fn voter_with_bad_links_makes_no_bid() {
     check_with(0..3, &WorldConfig { voters: 5, ..WorldConfig::default() }, async |world: World| {
-        let (leader, favourite) = (world.leader().await, world.server(4));
+        let leader = world.leader().await;
+        let favourite = world.server(4);
         world.sleep(2 * SECOND).await;
         for other in world.servers() {
             world.apply(Fault::Impair(favourite.id(), other.id(), Impairment::LosesBulk));

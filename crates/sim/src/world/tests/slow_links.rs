@@ -82,7 +82,8 @@ fn overloaded_links_slow_clients_down_but_break_no_link_or_session() {
     world
         .run(async {
             let leader = world.leader().await;
-            let (epoch, before) = (leader.status().unwrap().epoch, resets());
+            let epoch = leader.status().unwrap().epoch;
+            let before = resets();
             // Clients send 6 MB to each server, of which 4 MiB may be in flight to the leader.
             let clients = world.servers().into_iter().flat_map(|server| [server.id(); 6]).map(|server| {
                 let client = world.process().client_of(&[server], world.client_options());

@@ -51,7 +51,8 @@ async fn restart_one_by_one(world: &World, order: &[u64], ensemble: &Ensemble) -
         .map(|number| {
             let process = world.process();
             let client = process.client_of(&[ServerId::new(number)], world.client_options());
-            let (world, is_over) = (world.clone(), Arc::clone(&is_over));
+            let world = world.clone();
+            let is_over = Arc::clone(&is_over);
             process.spawn(async move {
                 let mut acknowledged = Vec::new();
                 while !is_over.load(Ordering::Relaxed) {
@@ -206,7 +207,8 @@ fn servers_are_replaced_one_by_one_while_clients_write() {
             let replace = MemberChange { remove: ids(&[old]).collect(), ..MemberChange::add(voters(&[new])) };
             let is_done = Arc::new(AtomicBool::new(false));
             world.spawn({
-                let (world, is_done) = (world.clone(), Arc::clone(&is_done));
+                let world = world.clone();
+                let is_done = Arc::clone(&is_done);
                 async move {
                     change(&world, replace).await;
                     is_done.store(true, Ordering::Relaxed);

@@ -101,7 +101,8 @@ impl Key {
         if !bool::from(self.mac(usage, INTEGRITY, &[&ZERO_IV, text])?.ct_eq(mac)) {
             return None;
         }
-        let (mut text, key) = (text.to_vec(), self.derive(usage, ENCRYPTION, self.kind.key_len())?);
+        let mut text = text.to_vec();
+        let key = self.derive(usage, ENCRYPTION, self.kind.key_len())?;
         match self.kind {
             Kind::Aes128Sha256 => {
                 CbcCs3::<Aes128>::new_from_slices(&key, &ZERO_IV).ok()?.decrypt(&mut text).ok()?

@@ -32,7 +32,8 @@ pub(super) fn read(keytab: &[u8], wanted: &str) -> Result<Vec<(Principal, Key)>,
 }
 
 fn entries(keytab: &[u8]) -> Option<Vec<(Principal, Key)>> {
-    let (mut rest, mut keys) = (keytab.strip_prefix(&[5, 2])?, Vec::new());
+    let mut rest = keytab.strip_prefix(&[5, 2])?;
+    let mut keys = Vec::new();
     while !rest.is_empty() {
         let len = rest.try_get_i32().ok()?;
         if len == 0 {
@@ -40,7 +41,8 @@ fn entries(keytab: &[u8]) -> Option<Vec<(Principal, Key)>> {
         }
         let mut entry = rest.split_off(..len.unsigned_abs() as usize)?;
         if len > 0 {
-            let (count, realm) = (entry.try_get_u16().ok()?, counted(&mut entry)?);
+            let count = entry.try_get_u16().ok()?;
+            let realm = counted(&mut entry)?;
             let names: Vec<_> = (0..count).map(|_| counted(&mut entry)).collect::<Option<_>>()?;
             // The type of the name, a time, and the version of the key.
             entry.split_off(..9)?;

@@ -104,7 +104,8 @@ impl<'a> Authenticator<'a> {
 
     /// Returns `AP-REP`, which proves that the server could open the ticket. Both sides count from the same number.
     pub(super) fn reply(&self, key: &Key) -> Option<Vec<u8>> {
-        let (time, micros) = (self.fields.get(5)?, self.fields.get(4)?);
+        let time = self.fields.get(5)?;
+        let micros = self.fields.get(4)?;
         let plain = message(27, &[(0, time), (1, micros), (3, &self.sequence.to_der().ok()?)])?;
         let reply = message(
             15,

@@ -78,7 +78,8 @@ impl Kerberos {
     /// Returns an error if the keytab is damaged, or has no such key.
     pub fn new(keytab: &[u8], principal: &str) -> Result<Self, KeytabError> {
         let shared = Shared { keys: RwLock::new(keytab::read(keytab, principal)?), seen: Mutex::default() };
-        let (shared, principal) = (Arc::new(AssertUnwindSafe(shared)), principal.to_owned());
+        let shared = Arc::new(AssertUnwindSafe(shared));
+        let principal = principal.to_owned();
         Ok(Self {
             shared,
             principal,
@@ -152,7 +153,8 @@ impl Kerberos {
         }
         self.remember(now, proof.time, authenticator.bytes)
             .map_err(|why| format!("the log-in of {client:?} {why}"))?;
-        let (user, key) = (self.user(client), proof.key.clone().unwrap_or_else(|| ticket.key.clone()));
+        let user = self.user(client);
+        let key = proof.key.clone().unwrap_or_else(|| ticket.key.clone());
         let mut exchange = Exchange { user, key, sequence: proof.sequence, has_offered: false };
         let token = if wants_reply { proof.reply(&ticket.key) } else { exchange.offer() };
         Ok((exchange, token.ok_or("the server's response could not be encrypted")?))
@@ -254,7 +256,8 @@ impl Key {
 
     /// Returns a wrap token without encryption.
     fn wrap(&self, usage: i32, sequence: u32, payload: &[u8]) -> Option<Vec<u8>> {
-        let (flags, sequence) = (u8::from(usage == SERVER_WRAP), u64::from(sequence).to_be_bytes());
+        let flags = u8::from(usage == SERVER_WRAP);
+        let sequence = u64::from(sequence).to_be_bytes();
         let signature = self.sign(usage, payload, flags, &sequence)?;
         Some(
             [&[5, 4, flags, 0xff, 0, signature.len() as u8, 0, 0][..], &sequence, payload, &signature]

@@ -46,9 +46,12 @@ impl Attempt {
             |parts: [&str; 2]| sequence(&[(1, &item(0x30, &parts.map(text).concat()).unwrap())]).unwrap();
         let time =
             |at| GeneralizedTime::from_unix_duration(Duration::from_secs(at)).unwrap().to_der().unwrap();
-        let (flags, realm) = (item(3, &[0; 5]).unwrap(), text(self.realm));
+        let flags = item(3, &[0; 5]).unwrap();
+        let realm = text(self.realm);
         let session = sequence(&[(0, &18_u8.to_der().unwrap()), (1, &item(4, &[2; 32]).unwrap())]).unwrap();
-        let (client, from, until) = (name(["ann", "pc"]), time(self.valid.0), time(self.valid.1));
+        let client = name(["ann", "pc"]);
+        let from = time(self.valid.0);
+        let until = time(self.valid.1);
         let part =
             message(3, &[(0, &flags), (1, &session), (2, &realm), (3, &client), (5, &from), (7, &until)])
                 .unwrap();
@@ -102,7 +105,8 @@ fn rules_shorten_the_names_of_other_realms_too() {
 
 #[test]
 fn replaced_keytab_reaches_all_clones() {
-    let (service, renewed) = (service(), Attempt { service_key: 3, ..GOOD });
+    let service = service();
+    let renewed = Attempt { service_key: 3, ..GOOD };
     let mut keytab = keytab();
     keytab.iter_mut().rev().take(32).for_each(|byte| *byte = 3);
     assert!(service.replace_keytab(&keytab[..9]).is_err() && log_in(&service, &renewed.token(), 2).is_err());
@@ -132,7 +136,8 @@ fn every_cipher_opens_its_own_messages_and_no_altered_ones() {
 
 #[test]
 fn wrong_log_in_is_refused_with_its_reason() {
-    let (service, replayed) = (service(), GOOD.token());
+    let service = service();
+    let replayed = GOOD.token();
     log_in(&service, &replayed, 2).unwrap();
     for (token, signer, reason) in [
         (replayed, 2, "is a replay"),
@@ -151,7 +156,8 @@ fn wrong_log_in_is_refused_with_its_reason() {
 
 #[test]
 fn cut_tokens_and_keytabs_are_refused() {
-    let (token, keytab) = (GOOD.token(), keytab());
+    let token = GOOD.token();
+    let keytab = keytab();
     assert!((0..token.len()).all(|len| log_in(&service(), &token[..len], 2).is_err()));
     assert!((0..keytab.len()).all(|len| Kerberos::new(&keytab[..len], "*").is_err()));
     assert_eq!(

@@ -102,7 +102,8 @@ fn client_that_expects_another_ensemble_is_disconnected_without_an_answer() {
 fn sasl_user_super_passes_only_the_entries_of_its_scheme() {
     use quorate::{Acl, AclEntry, Permissions};
     let entry = |permissions, scheme| AclEntry { permissions, identity: Identity::new(scheme, "bob") };
-    let (read, write) = (entry(Permissions::READ, "sasl"), entry(Permissions::WRITE, "x509"));
+    let read = entry(Permissions::READ, "sasl");
+    let write = entry(Permissions::WRITE, "x509");
     for acl in [Acl::new([read.clone()]), Acl::new([read, write])] {
         let permits = |wanted, scheme| acl.permits(wanted, &[Identity::new(scheme, "super")]);
         assert!(permits(Permissions::READ, "sasl"));

@@ -385,7 +385,8 @@ fn no_more_requests_are_processed_while_too_much_output_is_unsent() {
     host.is_silent = true;
     let sync = RequestBody::Sync(PathRequest { path: "/".repeat(200).into() });
     let done = |tag| {
-        let (client, result) = (quorate::types::ClientId::new(1), Ok(quorate::peer::Answer::Done));
+        let client = quorate::types::ClientId::new(1);
+        let result = Ok(quorate::peer::Answer::Done);
         Delivery::Reply(Reply { client, tag, zxid: Zxid::ZERO, result })
     };
     let flood = [1, 2, 3].map(|number| request_frame(number, &sync)).concat();

@@ -20,7 +20,8 @@ fn options() -> ConnectionOptions {
 /// Feeds a stream to a connection in pieces of these lengths.
 fn run(stream: &[u8], lengths: &[usize]) -> Host {
     let mut host = Host::new(options());
-    let (mut rest, mut lengths) = (stream, lengths.iter().copied().cycle());
+    let mut rest = stream;
+    let mut lengths = lengths.iter().copied().cycle();
     while !rest.is_empty() {
         let (now, later) = rest.split_at(lengths.next().unwrap().clamp(1, rest.len()));
         rest = later;

@@ -58,7 +58,8 @@ fn lines(database: &Database) -> BTreeMap<String, String> {
     let nodes = database.nodes().iter().map(|(path, node)| {
         let data = node.data.as_ref();
         let data = data.map_or("-".to_owned(), |data| format!("{:08x}", crc32fast::hash(data)));
-        let (stat, children) = (&node.stat, children.get(&**path).copied().unwrap_or_default());
+        let stat = &node.stat;
+        let children = children.get(&**path).copied().unwrap_or_default();
         let is_ephemeral = stat.lifetime() == Lifetime::Ephemeral;
         let owner = if is_ephemeral { stat.owner } else { SessionId::NONE };
         let acl: Vec<_> = node.acl.as_ref().unwrap().entries().iter().collect();
@@ -160,7 +161,8 @@ fn compressed_snapshot_is_read() {
 /// Returns a database with one node.
 fn with_node(path: &str, data: &'static str) -> Database {
     let stat = Stat::decode(&mut Decoder::new(vec![0; 60].into())).unwrap();
-    let (mut database, node) = (Database::default(), Node { data: Some(data.into()), acl: None, stat });
+    let mut database = Database::default();
+    let node = Node { data: Some(data.into()), acl: None, stat };
     database.insert(path.into(), node);
     database
 }

@@ -59,8 +59,10 @@ fn report(registry: &ConnectionRegistry, lists_connections: bool) -> ServerRepor
 #[test]
 fn total_of_outstanding_requests_is_the_sum_over_all_connections() {
     let registry = Arc::new(ConnectionRegistry::new());
-    let (ann, bob) = (register(&registry), register(&registry));
-    let (mut ann_connection, mut bob_connection) = (open(), open());
+    let ann = register(&registry);
+    let bob = register(&registry);
+    let mut ann_connection = open();
+    let mut bob_connection = open();
     let check = |each: &[usize]| {
         let report = report(&registry, true);
         let listed: Vec<usize> = report.connections.iter().map(|connection| connection.outstanding).collect();

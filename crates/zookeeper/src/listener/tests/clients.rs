@@ -28,7 +28,8 @@ fn set(path: &str, data: &'static [u8]) -> RequestBody {
 #[tokio::test]
 async fn write_at_one_server_fires_a_watch_and_can_be_read_at_another() {
     let servers = Servers::start(3, ServeOptions::default).await;
-    let (mut writer, mut reader) = (servers.client(0).await, servers.client(1).await);
+    let mut writer = servers.client(0).await;
+    let mut reader = servers.client(1).await;
     let (header, mut body) = writer.call(&create("/a", 0)).await;
     assert_eq!((header.xid, header.err), (1, 0));
     assert_eq!(PathResponse::decode(&mut body).unwrap().path.as_str(), "/a");
@@ -162,7 +163,8 @@ async fn invalid_paths_have_the_error_code_of_each_operation() {
 #[tokio::test]
 async fn acls_apply_to_reads_writes_and_watches() {
     let servers = Servers::start(1, ServeOptions::default).await;
-    let (mut ann, mut eve) = (servers.client(0).await, servers.client(0).await);
+    let mut ann = servers.client(0).await;
+    let mut eve = servers.client(0).await;
     let auth = Some(Bytes::from_static(b"ann:pw"));
     assert_eq!(
         ann.error_of(&RequestBody::Auth(AuthPacket { kind: 0, scheme: "digest".into(), auth })).await,
@@ -248,7 +250,8 @@ async fn four_letter_words_query_the_node_only_for_what_they_show() {
 #[tokio::test]
 async fn sessions_ephemerals_and_watches_can_be_listed() {
     let servers = Servers::start(3, ServeOptions::default).await;
-    let (mut ann, mut bob) = (servers.client(0).await, servers.client(1).await);
+    let mut ann = servers.client(0).await;
+    let mut bob = servers.client(1).await;
     ann.call(&create("/e", 1)).await;
     bob.call(&RequestBody::Sync(PathRequest { path: "/".into() })).await;
     bob.call(&RequestBody::GetData(read("/e", true))).await;

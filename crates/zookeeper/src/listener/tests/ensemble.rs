@@ -37,16 +37,20 @@ impl Servers {
         let hub = Hub::new(cluster);
         let clock: Arc<dyn Clock> = Arc::new(SystemClock::new().unwrap());
         let servers: Vec<ServerId> = (1..=count).map(ServerId::new).collect();
-        let (mut nodes, mut services, mut events) = (Vec::new(), Vec::new(), Vec::new());
+        let mut nodes = Vec::new();
+        let mut services = Vec::new();
+        let mut events = Vec::new();
         for server in servers.clone() {
             let seed = [server.number() as u8; 32];
             let mut config = PeerConfig::new(cluster, server, Ensemble::majority(servers.clone()), seed);
             config.limits.requests_per_client = 16;
             // Very high limits, so that the leader does not drop slow followers on a busy machine.
-            (config.timing.init_limit, config.timing.sync_limit) = (10_000, 10_000);
+            config.timing.init_limit = 10_000;
+            config.timing.sync_limit = 10_000;
             let long = Duration::from_millis(LONG.into());
             config.timing.session_max = long;
-            let (transport, storage) = (Arc::new(hub.join(server)), Arc::new(MemoryStorage::new()));
+            let transport = Arc::new(hub.join(server));
+            let storage = Arc::new(MemoryStorage::new());
             let (node, driver) = Node::start(config.into(), transport, storage, Arc::clone(&clock)).unwrap();
             events.push(node.events());
             tokio::spawn(driver);

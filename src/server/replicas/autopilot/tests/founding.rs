@@ -29,7 +29,8 @@ fn last_log(net: &Net, number: usize) -> &str {
 #[test]
 fn replicas_that_reach_each_other_found_one_ensemble_however_many_and_slow_they_are() {
     for seed in 0..120 {
-        let (voters, delay) = ([1, 1, 3][seed as usize % 3], [SECOND / 10, SECOND * 4][seed as usize % 2]);
+        let voters = [1, 1, 3][seed as usize % 3];
+        let delay = [SECOND / 10, SECOND * 4][seed as usize % 2];
         let mut net = net(seed, 2 * voters + seed as usize % 4, voters, delay);
         // With one seed, the others are found through it.
         net.listed = [1, usize::MAX, usize::MAX, usize::MAX, usize::MAX][seed as usize % 5];
@@ -143,7 +144,8 @@ fn seed_with_another_credential_or_name_blocks_a_founding_as_long_as_it_is_a_see
     for has_other_name in [false, true] {
         let mut net = Net::new(1, Duration::ZERO);
         let stranger = net.add(1);
-        (stranger.is_stranger, stranger.settings.name) = (!has_other_name, Some("old".to_owned()));
+        stranger.is_stranger = !has_other_name;
+        stranger.settings.name = Some("old".to_owned());
         net.add(1).settings.name = has_other_name.then(|| "new".to_owned());
         net.run(20 * SECOND);
         assert!(net.members().is_empty());

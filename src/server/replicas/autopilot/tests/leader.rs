@@ -69,7 +69,8 @@ impl Leading {
         loop {
             let view = self.scene.status.view();
             self.leader.handle_view(&mut self.scene.core, view);
-            let (members, rules) = (view.members.clone(), Some(self.rules.clone()));
+            let members = view.members.clone();
+            let rules = Some(self.rules.clone());
             let stored = Stored { members, version: view.version, rules, rules_version: Some(0) };
             let Decision { report, write } =
                 self.leader.handle_stored(self.scene.roster(Announcement::default()), Some(stored));
@@ -146,7 +147,8 @@ fn promotion_of_an_observer_that_has_disconnected_is_cancelled() {
     leading.scene.observe(|view| view.next = Some(list("VoVV")));
     leading.disconnect(4);
     let view = leading.scene.status.view();
-    let (members, rules) = (view.members.clone(), Some(leading.rules.clone()));
+    let members = view.members.clone();
+    let rules = Some(leading.rules.clone());
     let stored = Stored { members, version: view.version, rules, rules_version: Some(0) };
     let decision = leading.leader.handle_stored(leading.scene.roster(Announcement::default()), Some(stored));
     assert!(matches!(decision.write, Some(Output::ChangeMembers(members, _)) if members == list("VVVo")));

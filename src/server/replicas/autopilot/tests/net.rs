@@ -49,7 +49,8 @@ impl Replica {
 
 impl Net {
     pub(super) fn new(seed: u64, delay: Duration) -> Self {
-        let (rng, events) = (SeededRng::seed_from_u64(seed), BTreeMap::new());
+        let rng = SeededRng::seed_from_u64(seed);
+        let events = BTreeMap::new();
         Self { now: Time::ZERO, rng, replicas: Vec::new(), listed: usize::MAX, delay, events, scheduled: 0 }
     }
 
@@ -68,7 +69,10 @@ impl Net {
             old_leases: None,
         };
         let record = Record::new(self.rng.next_u64(), settings.address.clone());
-        let (identity, halted, log, autopilot) = (None, None, Vec::new(), None);
+        let identity = None;
+        let halted = None;
+        let log = Vec::new();
+        let autopilot = None;
         self.replicas.push(Replica {
             settings,
             record,
@@ -113,7 +117,8 @@ impl Net {
                 .iter()
                 .zip(0..)
                 .filter_map(|(it, n)| Some((it.autopilot.as_ref()?.poll_timeout()?, n)));
-            let (timer, event) = (timers.min(), self.events.first_key_value().map(|((at, _), _)| *at));
+            let timer = timers.min();
+            let event = self.events.first_key_value().map(|((at, _), _)| *at);
             self.now = self.now.max(Time::earliest([timer.map(|(at, _)| at), event]).unwrap_or(end).min(end));
             let now = self.now;
             if now == end {
@@ -131,8 +136,8 @@ impl Net {
         let now = self.now;
         match event {
             Event::Start(number) => {
-                let (rng, replica) =
-                    (SeededRng::seed_from_u64(self.rng.next_u64()), &mut self.replicas[number]);
+                let rng = SeededRng::seed_from_u64(self.rng.next_u64());
+                let replica = &mut self.replicas[number];
                 replica.autopilot =
                     Some(Autopilot::new(now, replica.settings.clone(), replica.record.clone(), rng));
                 replica.starts += 1;

@@ -30,7 +30,8 @@ impl Scene {
     pub(super) fn with_settings(own: u64, members: &str, change: impl FnOnce(&mut Settings)) -> Self {
         let mut settings = Settings { voters: 3, ..settings(&address(own)) };
         change(&mut settings);
-        let (server, members) = (ServerId::new(own), list(members));
+        let server = ServerId::new(own);
+        let members = list(members);
         let identity = AssignedId {
             cluster: CLUSTER,
             server,

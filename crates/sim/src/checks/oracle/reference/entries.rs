@@ -92,8 +92,8 @@ mod tests {
             let history = history(nodes.map(create).into());
             let entry = |name: &str| {
                 let mut entry = template.clone();
-                (entry.name, entry.stat) =
-                    (name.into(), history.lookup(&format!("/p/{name}"), zxid(5)).unwrap().0);
+                entry.name = name.into();
+                entry.stat = history.lookup(&format!("/p/{name}"), zxid(5)).unwrap().0;
                 entry
             };
             let mut changed = entry("c");
@@ -108,7 +108,8 @@ mod tests {
                 (vec![entry("a"), entry("b")], Some("b"), 2, false),
                 (vec![entry("a"), changed], None, 2, false),
             ] {
-                (page.entries, page.next) = (entries, next.map(Into::into));
+                page.entries = entries;
+                page.next = next.map(Into::into);
                 let result = Ok(Answer::Entries(page.clone()));
                 let reply = Reply { client: ClientId::new(1), tag: 1, zxid: zxid(5), result };
                 let query = Query::Entries { path: "/p".into(), after: "".into(), limit };

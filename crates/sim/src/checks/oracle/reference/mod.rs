@@ -193,7 +193,8 @@ impl ReferenceHistory {
                     || ("LeaderWrites", format!("{zxid} is a command for {path}, which is no machine"));
                 let (installed, sessions) = self.machines.get_mut(path).ok_or_else(unknown)?;
                 sessions.insert(transaction.session);
-                (*data, *version) = (None, *installed);
+                *data = None;
+                *version = *installed;
             }
             (EntryKind::Install | EntryKind::Continue, Txn::Multi(txns)) => {
                 if let Some(Txn::SetData { path, version, .. }) = txns.last() {

@@ -143,7 +143,8 @@ impl ReferenceHistory {
         before: Zxid,
     ) -> bool {
         let at = |path: &str| self.tree.at(path, before);
-        let (path, parent) = (path_of(write), parent_of(path_of(write)));
+        let path = path_of(write);
+        let parent = parent_of(path_of(write));
         let node = at(path);
         let lacks = |path, wanted| at(path).is_some_and(|node| !node.acl.permits(wanted, identities));
         match code {
@@ -261,7 +262,8 @@ fn is_resolved_acl(requested: &Acl, made: &Acl, identities: &[Identity]) -> bool
                 requested.identity == made.identity
             }
     };
-    let (requested, made) = (requested.entries(), made.entries());
+    let requested = requested.entries();
+    let made = made.entries();
     made.iter().all(|made| requested.iter().any(|requested| stands_for(requested, made)))
         && requested.iter().all(|requested| made.iter().any(|made| stands_for(requested, made)))
 }

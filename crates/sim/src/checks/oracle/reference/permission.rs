@@ -136,8 +136,8 @@ impl ReferenceHistory {
                 }
             }
             if let Some(max) = limit("byteHardLimit") {
-                let (was, is) =
-                    (self.tree.bytes_within(target, before), self.tree.bytes_within(target, zxid));
+                let was = self.tree.bytes_within(target, before);
+                let is = self.tree.bytes_within(target, zxid);
                 if is > was && is > max {
                     return Err((
                         "QuotaHolds",

@@ -232,7 +232,8 @@ fn reference_tree_matches_the_servers_tree_at_every_zxid() {
     for seed in 0..20 {
         let rng = &mut SeededRng::seed_from_u64(seed);
         let mut reference = with_two_sessions();
-        let (mut tree, mut outstanding) = (Tree::new(TreeLimits::default()), OutstandingChanges::new());
+        let mut tree = Tree::new(TreeLimits::default());
+        let mut outstanding = OutstandingChanges::new();
         let ann = Identity::new("digest", "ann:hash");
         let callers = [vec![], vec![ann]].map(|identities| Caller { session: session(1), identities });
         let mut shown = Vec::new();
@@ -263,7 +264,8 @@ fn reference_tree_matches_the_servers_tree_at_every_zxid() {
 #[test]
 fn reference_tree_refuses_oversized_combined_reads_like_the_servers_tree() {
     let mut reference = with_two_sessions();
-    let (mut tree, mut outstanding) = (Tree::new(TreeLimits::default()), OutstandingChanges::new());
+    let mut tree = Tree::new(TreeLimits::default());
+    let mut outstanding = OutstandingChanges::new();
     let caller = Caller { session: session(1), identities: Vec::new() };
     let time = WallTime::from_millis(1_000);
     for (counter, name, len) in [(3, "/large", 1 << 20), (4, "/rest", (1 << 20) - 300), (5, "/a", 40)] {

@@ -87,7 +87,8 @@ impl ReferenceTree {
                 data_length: 0,
                 num_children: children,
             };
-            let (data, lifetime) = (Some(Bytes::new()), Lifetime::Persistent);
+            let data = Some(Bytes::new());
+            let lifetime = Lifetime::Persistent;
             tree.put(
                 path,
                 Zxid::ZERO,
@@ -199,7 +200,8 @@ impl ReferenceTree {
                 node.stat.mzxid = header.zxid;
                 node.stat.mtime = header.time;
                 node.stat.data_length = length(data.as_ref());
-                let (stat, acl) = (node.stat, node.acl.clone());
+                let stat = node.stat;
+                let acl = node.acl.clone();
                 self.put(path.as_str(), header.zxid, Some(node));
                 changes.push(Change {
                     zxid: header.zxid,

@@ -37,7 +37,8 @@ impl Operator<'_> {
 
     /// Stops all replicas at the same moment. Each must save its shards, although that takes some of them almost four seconds.
     pub(super) async fn stop_together(&mut self) -> Result<(), Excused> {
-        let (service, all) = (self.service, self.shuffled());
+        let service = self.service;
+        let all = self.shuffled();
         let durations: Vec<_> =
             all.iter().map(|_| millis(self.rng.below(4_000) >> (3 * self.rng.below(2)))).collect();
         self.begin("stop_together", format!("{all:?}, which save for {durations:?}"));

@@ -29,7 +29,8 @@ impl Operator<'_> {
 
     /// Starts a replica whose set-up never returns. It must keep no shards.
     async fn try_a_broken_canary(&mut self) {
-        let (service, flaw) = (self.service, pick(&mut self.rng, [Flaw::SetUpHangs, Flaw::SetUpPanics]));
+        let service = self.service;
+        let flaw = pick(&mut self.rng, [Flaw::SetUpHangs, Flaw::SetUpPanics]);
         self.begin("broken_canary", format!("{flaw:?}"));
         let canary = add_replica(service);
         service.with(canary, |replica| replica.flaw = Some(flaw));
@@ -41,7 +42,8 @@ impl Operator<'_> {
 
     /// Replaces all replicas at once by some that fail one after the other. These keep their directories, and get a correction.
     async fn roll_out_a_failing_release(&mut self) {
-        let (service, (old, new)) = (self.service, self.surge("failing_release").await);
+        let service = self.service;
+        let (old, new) = self.surge("failing_release").await;
         new.iter().for_each(|index| service.with(*index, |replica| replica.flaw = Some(Flaw::TaskFails)));
         let signalled = service.world.now();
         join_all(old.iter().map(|index| remove(service, *index, Order::Stop))).await;
@@ -65,7 +67,8 @@ impl Operator<'_> {
 
     /// Ends all old replicas at once, while the new ones are too busy to take their votes.
     async fn scale_down_to_slow_takers(&mut self) {
-        let (service, (old, new)) = (self.service, self.surge("slow_takers").await);
+        let service = self.service;
+        let (old, new) = self.surge("slow_takers").await;
         let busy = async {
             new.iter().for_each(|index| service.pause(*index));
             service.world.sleep(millis(self.rng.below(12_000))).await;
@@ -77,7 +80,8 @@ impl Operator<'_> {
 
     /// Adds as many replicas as there are voters, for a mishap. Returns the old and the new ones.
     async fn surge(&mut self, step: &'static str) -> (Vec<usize>, Vec<usize>) {
-        let (old, voters) = (self.shuffled(), self.service.lock().voters);
+        let old = self.shuffled();
+        let voters = self.service.lock().voters;
         let new: Vec<_> = (0..voters).map(|_| add_replica(self.service)).collect();
         self.await_ready(&new).await;
         self.begin(step, format!("{old:?} to {new:?}"));

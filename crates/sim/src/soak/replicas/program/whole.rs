@@ -35,7 +35,8 @@ impl Program {
         builder: ServerBuilder,
         mut orders: UnboundedReceiver<Order>,
     ) {
-        let (service, index) = (&self.service, self.index);
+        let service = &self.service;
+        let index = self.index;
         let handle =
             self.with(|it| it.process.handle.clone()).with_drain(service.setup.drain_pause, seconds(3));
         let shutdown = async {
@@ -74,7 +75,8 @@ impl Program {
     }
 
     async fn set_up(&self, session: SessionScope) -> Result<Router, BoxError> {
-        let (client, program) = (session.client().clone(), self.clone());
+        let client = session.client().clone();
+        let program = self.clone();
         session.spawn(async move {
             let writes = async {
                 // Full disks refuse writes.
@@ -90,14 +92,16 @@ impl Program {
             registry::start(&self.service, self.index, &session)?;
         }
         let asked: Vec<_> = self.service.holders.iter().map(|holders| holders.ask()).collect();
-        let (program, scope, for_job) =
-            (self.clone(), session.clone(), *asked.last().ok_or("there is no lock")?);
+        let program = self.clone();
+        let scope = session.clone();
+        let for_job = *asked.last().ok_or("there is no lock")?;
         session.lead(Leadership::new(session.client(), "/job")?, move |term| {
             program.clone().job(scope.clone(), for_job, term)
         });
         let program = self.clone();
         let work = move |shard: Shard| {
-            let (program, asked) = (program.clone(), asked.get(shard.number() as usize).copied());
+            let program = program.clone();
+            let asked = asked.get(shard.number() as usize).copied();
             async move { program.own(shard, asked.ok_or("there is no such shard")?).await }
         };
         let shards =
@@ -112,7 +116,8 @@ impl Program {
 
     /// Holds a shard until it moves. In a stop of all replicas, saves it then.
     async fn own(&self, shard: Shard, asked: Asked) -> Result<(), BoxError> {
-        let (world, number) = (&self.service.world, shard.number());
+        let world = &self.service.world;
+        let number = shard.number();
         requests::check_state(&self.service, &shard);
         let mut holding = pin!(self.hold(number, asked, shard.token()));
         if self.service.setup.extra != Some(Extra::Drains) {
@@ -137,7 +142,8 @@ impl Program {
     }
 
     async fn job(self, session: SessionScope, asked: Asked, term: Term) -> Result<(), BoxError> {
-        let (world, mut rng) = (&self.service.world, self.service.world.fork_rng());
+        let world = &self.service.world;
+        let mut rng = self.service.world.fork_rng();
         let mut holding = pin!(self.hold(LOCK, asked, term.token()));
         world.timeout(millis(1) + up_to(&mut rng, seconds(8)), &mut holding).await;
         if self.with(|replica| replica.flaw == Some(Flaw::TaskFails)) {

@@ -102,7 +102,8 @@ impl Workers {
 /// Starts a worker on a new host.
 fn start_worker(service: &Service, number: usize, profile: Profile) -> (Arc<Worker>, Host) {
     let worker = Arc::new(Worker::new(service, number, profile));
-    let (for_gateway, for_main) = (Arc::clone(&worker), Arc::clone(&worker));
+    let for_gateway = Arc::clone(&worker);
+    let for_main = Arc::clone(&worker);
     let gateway = move |network| -> Arc<dyn StreamNetwork> {
         Arc::new(Gateway { worker: Arc::clone(&for_gateway), network })
     };

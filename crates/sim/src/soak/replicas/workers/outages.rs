@@ -74,7 +74,8 @@ mod tests {
 
     /// Returns the excuse after these phases. Their lengths and the round trip are milliseconds.
     fn excuse_at_distance(round_trip: u64, phases: &[(u64, Option<Obstacle>)]) -> Option<Obstacle> {
-        let (mut outages, mut now) = (Outages::default(), Time::ZERO);
+        let mut outages = Outages::default();
+        let mut now = Time::ZERO;
         for (millis, obstacle) in phases {
             let end = now + Duration::from_millis(*millis);
             while now < end {
@@ -87,7 +88,8 @@ mod tests {
 
     #[test]
     fn lost_lock_is_excused_only_by_outages_of_over_a_quarter_timeout_within_its_lease() {
-        let (quorum, address) = (Some(Obstacle::NoQuorum), Some(Obstacle::NoAddress));
+        let quorum = Some(Obstacle::NoQuorum);
+        let address = Some(Obstacle::NoAddress);
         assert_eq!(excuse_after(&[(8_000, None)]), None);
         assert_eq!(excuse_after(&[(2_500, quorum), (1_000, None)]), None);
         assert_eq!(excuse_after(&[(2_600, quorum), (1_000, None)]), quorum);

@@ -46,7 +46,8 @@ impl Worker {
     }
 
     async fn run_session(&self) -> Result<(), BoxError> {
-        let (world, names) = (&self.service.world, self.names());
+        let world = &self.service.world;
+        let names = self.names();
         self.resolver.begin_client(&names);
         let connecting = client_builder(&self.service, &names)?.into_future();
         let connected = world.timeout(START_TIME, connecting).await.ok_or("no server accepts it")?;
@@ -134,7 +135,8 @@ impl Worker {
 
     async fn cause_dns_outages(&self) {
         let Some(fault) = self.profile.dns_fault else { return };
-        let (world, mut rng) = (&self.service.world, self.service.world.fork_rng());
+        let world = &self.service.world;
+        let mut rng = self.service.world.fork_rng();
         loop {
             world.sleep(millis(500 + rng.below(5_000))).await;
             let end = world.now() + millis(5_000 + rng.below(20_000));
@@ -147,7 +149,8 @@ impl Worker {
 
     async fn keep_writing(&self, guard: &Guard) {
         let Some(len) = self.profile.write_len else { return };
-        let (world, mut rng) = (&self.service.world, self.service.world.fork_rng());
+        let world = &self.service.world;
+        let mut rng = self.service.world.fork_rng();
         let path = format!("/worker-progress-{}", self.lock.worker);
         loop {
             world.sleep(millis(rng.below(3_000))).await;

@@ -20,7 +20,8 @@ struct Serving<'a> {
 
 /// Returns the hosts of the servers that reach a leader which has a quorum.
 pub(super) fn available_hosts(service: &Service) -> Vec<Host> {
-    let (now, state) = (service.world.now(), service.lock());
+    let now = service.world.now();
+    let state = service.lock();
     let Some(cluster) = state.foundings.serving() else { return Vec::new() };
     let awake = state.replicas.iter().filter(|replica| replica.paused_until <= now);
     let servers: Vec<_> = awake

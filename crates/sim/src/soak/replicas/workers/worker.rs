@@ -94,7 +94,8 @@ impl Worker {
             (Loss::Session, Some(Obstacle::NoQuorum)) => self.cover(CoveragePoint::WorkerLacksQuorum),
             (Loss::Session, Some(Obstacle::NoAddress)) => self.cover(CoveragePoint::WorkerLacksAddress),
             _ => {
-                let (number, profile) = (self.lock.worker, self.profile);
+                let number = self.lock.worker;
+                let profile = self.profile;
                 let what = format!(
                     "worker {number} lost its lock ({loss:?}), although it had a way to the quorum for all but \
                      {total:?} of its lease; {profile:?}"

@@ -186,9 +186,11 @@ mod tests {
 
     /// Runs a loop of waits, given with their lengths in milliseconds. Asserts that no wait is struck twice as often as a different one.
     fn assert_even(waits: &[(&str, u64)]) {
-        let (mut points, mut rng) = (Points::default(), SeededRng::seed_from_u64(1));
+        let mut points = Points::default();
+        let mut rng = SeededRng::seed_from_u64(1);
         let mut struck: BTreeMap<_, u32> = waits.iter().map(|(name, _)| (*name, 0)).collect();
-        let (mut now, mut aim) = (Time::ZERO, None);
+        let mut now = Time::ZERO;
+        let mut aim = None;
         for _ in 0..600 {
             aim.get_or_insert_with(|| points.aim(Kind::Kill, Focus::AllPoints, &mut rng));
             for (name, millis) in waits {

@@ -105,12 +105,14 @@ impl Follower {
     }
 
     fn schedule_likely_waits(&self, call: &str) {
-        let (now, mut until) = (self.executor.now(), self.scheduled_until.lock());
+        let now = self.executor.now();
+        let mut until = self.scheduled_until.lock();
         if now < *until || is_bookkeeping(call) {
             return;
         }
         for millis in LIKELY_WAITS_MILLIS {
-            let (follower, text) = (self.clone(), format!("{millis}ms after `{call}` has returned"));
+            let follower = self.clone();
+            let text = format!("{millis}ms after `{call}` has returned");
             *until = now + Duration::from_millis(millis);
             self.executor.at(*until, move || _ = follower.offer_wait(Place::LikelyWait, text));
         }

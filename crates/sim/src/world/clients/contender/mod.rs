@@ -114,7 +114,8 @@ impl Contender {
     }
 
     async fn lock(&mut self, client: &Client) -> Result<(), RecipeError> {
-        let (lock, asked) = (Lock::new(client, LOCK)?, self.world.inner().holders.ask());
+        let lock = Lock::new(client, LOCK)?;
+        let asked = self.world.inner().holders.ask();
         let patience = self.duration();
         let guard = match self.rng.below(8) {
             0 => unless_busy(lock.try_acquire().await)?,
@@ -129,7 +130,8 @@ impl Contender {
     }
 
     async fn lead(&mut self, client: &Client) -> Result<(), RecipeError> {
-        let (asked, duration) = (self.world.inner().holders.ask(), self.duration());
+        let asked = self.world.inner().holders.ask();
+        let duration = self.duration();
         let this = &*self;
         let work = |term: Term| async move {
             this.sometimes(CoveragePoint::TermBegins);
@@ -140,14 +142,17 @@ impl Contender {
     }
 
     async fn put_and_take(&mut self, client: &Client) -> Result<(), RecipeError> {
-        let (queue, items) = (Queue::new(client, QUEUE)?, self.world.inner().queue_items.clone());
+        let queue = Queue::new(client, QUEUE)?;
+        let items = self.world.inner().queue_items.clone();
         if self.rng.chance(2, 3) {
             let item = items.new_item();
             queue.put(item.to_be_bytes()).await?;
             items.put(item);
         }
-        let (asked, done_before) = (self.world.inner().holders.ask(), items.done_count());
-        let (mut consumer, patience) = (queue.consumer(), self.duration() * 8);
+        let asked = self.world.inner().holders.ask();
+        let done_before = items.done_count();
+        let mut consumer = queue.consumer();
+        let patience = self.duration() * 8;
         let Some(taken) = self.world.timeout(patience, consumer.take()).await.transpose()? else {
             return Ok(());
         };
@@ -190,7 +195,8 @@ impl Contender {
 
     /// Begins to act as a holder.
     fn enter(&self, access: Access, resource: &str, asked: Asked, token: Zxid) -> Holding {
-        let (inner, process) = (self.world.inner(), self.process.number());
+        let inner = self.world.inner();
+        let process = self.process.number();
         let ensemble =
             inner.sessions.password_of(process).and_then(|password| inner.ensembles.of_session(password));
         inner.holders.uses_ensemble(process, ensemble);

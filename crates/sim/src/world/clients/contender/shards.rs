@@ -24,8 +24,10 @@ fn resource(shard: u32) -> String {
 impl Contender {
     /// Serves shards for a while. Then hands them over, or gives them up at once.
     pub(super) async fn serve_shards(&mut self, client: &Client) -> Result<(), RecipeError> {
-        let (stay, grace) = (self.duration() * 8, self.duration() * u32::from(self.rng.chance(1, 2)));
-        let (world, shards) = (self.world.clone(), Shards::new(client, SHARDS, COUNT)?.grace(grace));
+        let stay = self.duration() * 8;
+        let grace = self.duration() * u32::from(self.rng.chance(1, 2));
+        let world = self.world.clone();
+        let shards = Shards::new(client, SHARDS, COUNT)?.grace(grace);
         if self.rng.chance(1, 2) {
             self.serve(&shards, world.sleep(stay)).await
         } else {
@@ -86,7 +88,8 @@ impl World {
     }
 
     fn start_member(&self, servers: &[ServerId]) -> Member {
-        let (process, (stop, stopped)) = (self.process(), oneshot::channel());
+        let process = self.process();
+        let (stop, stopped) = oneshot::channel();
         let client = process.client_of(servers, self.patient_options());
         let contender = Contender { world: self.clone(), process: process.clone(), rng: self.fork_rng() };
         let served = process.spawn(async move {

@@ -22,7 +22,8 @@ impl Contender {
     }
 
     async fn read(&mut self, lock: &RwLock) -> Result<(), RecipeError> {
-        let (asked, patience) = (self.world.inner().holders.ask(), self.duration());
+        let asked = self.world.inner().holders.ask();
+        let patience = self.duration();
         let guard = match self.rng.below(8) {
             0 => unless_busy(lock.try_read().await)?,
             1 => unless_busy(lock.read_within(patience).await)?,
@@ -35,8 +36,9 @@ impl Contender {
 
     /// Acts as the writer. Sometimes continues as a reader, without a moment in which another writer may enter.
     async fn write(&mut self, client: &Client, lock: &RwLock) -> Result<(), RecipeError> {
-        let (asked, patience, duration) =
-            (self.world.inner().holders.ask(), self.duration(), self.duration());
+        let asked = self.world.inner().holders.ask();
+        let patience = self.duration();
+        let duration = self.duration();
         let writer = match self.rng.below(8) {
             0 => unless_busy(lock.try_write().await)?,
             1 => unless_busy(lock.write_within(patience).await)?,
@@ -65,7 +67,8 @@ impl Contender {
 
     pub(super) async fn use_permit(&mut self, client: &Client) -> Result<(), RecipeError> {
         let semaphore = Semaphore::new(client, SEMAPHORE, PERMITS)?;
-        let (asked, patience) = (self.world.inner().holders.ask(), self.duration());
+        let asked = self.world.inner().holders.ask();
+        let patience = self.duration();
         let permit = match self.rng.below(8) {
             0 | 1 => unless_busy(semaphore.try_acquire().await)?,
             2 => unless_busy(semaphore.acquire_within(patience).await)?,

@@ -20,7 +20,9 @@ pub(super) struct OwnNode {
 impl Worker {
     /// Writes a shared path. The condition is on the first operation, where the oracle checks it.
     pub(super) async fn write_with_condition(&mut self, client: &Client) -> Result<(), ClientError> {
-        let (path, other, data) = (self.path(), self.path(), self.data().unwrap_or_default());
+        let path = self.path();
+        let other = self.path();
+        let data = self.data().unwrap_or_default();
         match self.rng.below(4) {
             0 => return client.put(path, data).await.map(drop),
             1 => return client.multi().check_absent(path).put(other, data).await.map(drop),

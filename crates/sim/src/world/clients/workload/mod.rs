@@ -251,7 +251,8 @@ impl Worker {
     /// Creates many children under one node, in multis of 500, and lists them. `all` is the number of children.
     async fn crowd(&mut self, client: &Client, all: u64) -> Result<(), ClientError> {
         let create = |path: String| {
-            let (acl, mode) = (Acl::open(), CreateMode::PERSISTENT);
+            let acl = Acl::open();
+            let mode = CreateMode::PERSISTENT;
             Write::Create { path: path.as_str().into(), data: None, acl, mode }
         };
         ignore_refusal(client.write(create("/crowd".to_owned())).await)?;
@@ -329,7 +330,8 @@ impl Worker {
     async fn follow_stream(&mut self, client: &Client, state: &mut ClientState) -> Result<(), ClientError> {
         self.read_streams(state);
         if state.streams.len() < 3 {
-            let (path, earliest) = (self.path(), client.last_seen());
+            let path = self.path();
+            let earliest = client.last_seen();
             let watch = client.watch(path.clone());
             let (watch, mode) = if self.rng.chance(1, 2) {
                 (watch.recursive(), WatchMode::PersistentRecursive)

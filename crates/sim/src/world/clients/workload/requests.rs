@@ -47,7 +47,8 @@ impl Worker {
         let of = format!("/zookeeper/quota{target}");
         let at = format!("{of}/zookeeper_limits");
         let path: RequestPath = at.as_str().into();
-        let (acl, mode) = (Acl::open(), CreateMode::PERSISTENT);
+        let acl = Acl::open();
+        let mode = CreateMode::PERSISTENT;
         match self.rng.below(5) {
             0 => Write::Create { path: of.as_str().into(), data: None, acl, mode },
             1 => Write::Delete { path, expected: ExpectedVersion::Any },

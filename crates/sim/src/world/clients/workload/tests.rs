@@ -39,7 +39,8 @@ fn expect_violation(outcome: Result<(), Failure>, expected: &str) {
 /// a write was lost.
 fn outcome_after(meddle: impl AsyncFn(&Client)) -> Result<(), Failure> {
     outcome_of(SeededRng::seed_from_u64(11), async |world, mut worker| {
-        let (client, other) = (worker.process.client(), world.client());
+        let client = worker.process.client();
+        let other = world.client();
         client.create("/own", "").await.unwrap();
         let mut state = ClientState { version: Some(0), ..ClientState::default() };
         worker.conditional(&client, "/own", &mut state).await.unwrap();
@@ -67,7 +68,8 @@ fn stale_linearizable_read_is_reported() {
         let rng = (0..).map(SeededRng::seed_from_u64).find(drawn).unwrap();
         let outcome_after = |seen: Option<Zxid>| {
             outcome_of(rng.clone(), async |world, mut worker| {
-                let (client, other) = (worker.process.client(), world.client());
+                let client = worker.process.client();
+                let other = world.client();
                 other.create("/a", "").await.unwrap();
                 worker.seen = Arc::new(Mutex::new(seen.unwrap_or(other.last_seen())));
                 worker.linearizable(&client).await.unwrap();
@@ -83,7 +85,8 @@ fn stale_linearizable_read_is_reported() {
 fn condition_with_an_unexpected_outcome_is_reported() {
     let outcome = |is_meddled: bool| {
         outcome_of(SeededRng::seed_from_u64(11), async |world, mut worker| {
-            let (client, mut node) = (worker.process.client(), OwnNode::default());
+            let client = worker.process.client();
+            let mut node = OwnNode::default();
             client.create("/own", "").await.unwrap();
             for _ in 0..30 {
                 worker.change_own_node(&client, "/own", &mut node).await.unwrap();

@@ -157,7 +157,8 @@ impl File {
         let old_len = file.len()?;
         file.set_len(within_limit(len)?)?;
         if len != old_len {
-            let (io, location) = (&self.location.machine.own_io, &self.location);
+            let io = &self.location.machine.own_io;
+            let location = &self.location;
             let verb = if len < old_len { "truncates" } else { "extends" };
             io.report(EntryKind::File, || format!("{verb} {location} from {old_len} to {len} bytes"));
             io.pass(&IoPoint::new(Place::Unsynced, format!("after it has set the length of {location}")));

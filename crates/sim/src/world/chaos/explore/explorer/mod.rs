@@ -59,7 +59,8 @@ struct Explorer<'a> {
 impl World {
     /// Runs scenarios until `duration` has passed. Returns `false` immediately if this world gets an ordinary chaos instead.
     pub(in crate::world::chaos) async fn run_scenarios(&self, duration: Duration, caller: &Weak<()>) -> bool {
-        let (chaos, began) = (&self.inner().chaos, self.now());
+        let chaos = &self.inner().chaos;
+        let began = self.now();
         let round = chaos.lock().round;
         let rng = SeededRng::seed_from_u64(!self.seed() ^ (u64::from(round) << 40));
         let mut explorer = Explorer {

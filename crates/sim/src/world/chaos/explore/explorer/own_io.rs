@@ -45,7 +45,8 @@ impl Explorer<'_> {
         if !has_io || self.io_time.is_some() {
             return;
         }
-        let (began, outer) = (self.world.now(), self.part);
+        let began = self.world.now();
+        let outer = self.part;
         self.part = Part::Io(began);
         let mut steps = STEPS;
         steps.sort_by_cached_key(|_| self.rng.next_u64());
