@@ -113,7 +113,9 @@ fn run(dir: &Path, running: usize, additions: u64, value: u64) -> Result<()> {
             Ok(())
         };
         let finished = finished();
-        network.values().for_each(|server| drop(server.send(ConsensusInput::Stop)));
+        for server in network.values() {
+            drop(server.send(ConsensusInput::Stop));
+        }
         finished
     })
 }

@@ -111,7 +111,9 @@ async fn run(demo: &Arc<Demo>) -> Result<()> {
     log("== the leader is cut off, logs a write that no other server receives, and stops ==");
     let isolated = demo.client(&nodes[..1])?;
     isolated.connected().await?;
-    nodes[1..].iter().for_each(|node| demo.hub.disconnect(old, node.server()));
+    for node in nodes[1..].iter() {
+        demo.hub.disconnect(old, node.server());
+    }
     let before = nodes[0].status().await?.logged;
     demo.pool.spawn_ok(async move { drop(isolated.create("/app/lost", "").await) });
     nodes[0].until(|status| status.logged > before).await?;
@@ -120,7 +122,9 @@ async fn run(demo: &Arc<Demo>) -> Result<()> {
     let new = nodes[1].status().await?.leader.ok_or("a server that serves clients knows the leader")?;
     log(&format!("server {new} leads; the client keeps its session"));
     log("== the old leader comes back and is rolled back ==");
-    nodes[1..].iter().for_each(|node| demo.hub.reconnect(old, node.server()));
+    for node in nodes[1..].iter() {
+        demo.hub.reconnect(old, node.server());
+    }
     nodes[0] = demo.start(old)?;
     let reader = demo.client(&nodes[..1])?;
     let names = reader.children("/app").linearizable().await?.names;
@@ -136,7 +140,9 @@ async fn run(demo: &Arc<Demo>) -> Result<()> {
     let zxid = client.sync().await?;
     let all = try_join_all(nodes.iter().map(|node| node.until(|status| status.applied >= zxid))).await?;
     let states = all.iter().map(|status| format!("{} with digest {:016x}", status.applied, status.digest));
-    states.for_each(|state| log(&format!("at zxid {state}")));
+    for state in states {
+        log(&format!("at zxid {state}"));
+    }
     join_all(nodes.iter().map(Node::stop)).await;
     Ok(())
 }

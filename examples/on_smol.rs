@@ -72,7 +72,9 @@ async fn run() -> Result<()> {
     println!("client: created {} at zxid {}", made.path, made.stat.czxid);
     let leader = nodes[0].status().await?.leader.ok_or("a server that serves clients knows the leader")?;
     println!("client: server {leader} leads; shutting it down");
-    nodes.iter().filter(|node| node.server() == leader).for_each(Node::shutdown);
+    for node in nodes.iter().filter(|node| node.server() == leader) {
+        node.shutdown();
+    }
     let stat = client.set("/app", "v2").await?;
     println!("client: replaced the data at zxid {}, in the same session", stat.mzxid);
     Ok(client.close().await?)

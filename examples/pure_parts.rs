@@ -42,7 +42,9 @@ fn server_with_the_newest_history_is_elected() {
         } else {
             // Nothing is in flight, so the time jumps to the next deadline.
             now = elections.values().filter_map(Election::poll_timeout).min().expect("a looking server");
-            elections.values_mut().for_each(|election| election.handle_timeout(now));
+            for election in elections.values_mut() {
+                election.handle_timeout(now);
+            }
         }
         for (&id, election) in &mut elections {
             while let Some(output) = election.poll_output() {

@@ -212,7 +212,9 @@ impl LocalEnsemble {
 
 impl Drop for LocalEnsemble {
     fn drop(&mut self) {
-        self.servers.iter().for_each(|server| server.may_return.store(false, Ordering::Relaxed));
+        for server in self.servers.iter() {
+            server.may_return.store(false, Ordering::Relaxed);
+        }
     }
 }
 

@@ -99,9 +99,9 @@ impl Server {
                 ConsensusOutput::Serving { .. } if self.consensus.leader() == Some(self.id) => {
                     let deadlines =
                         self.deadlines.insert(SessionDeadlines::new(Duration::from_secs(1), SESSION_TIMEOUT));
-                    self.sessions
-                        .iter()
-                        .for_each(|(session, _)| deadlines.insert(now.time, session, SESSION_TIMEOUT));
+                    for (session, _) in self.sessions.iter() {
+                        deadlines.insert(now.time, session, SESSION_TIMEOUT);
+                    }
                 }
                 ConsensusOutput::NotServing => self.deadlines = None,
                 ConsensusOutput::Halt(error) => return Err(error.into()),

@@ -54,6 +54,8 @@ impl Machine for Jobs {
     }
 
     fn session_ended(&mut self, at: &Context) {
-        self.open.values_mut().filter(|job| job.1 == Some(at.session)).for_each(|job| job.1 = None);
+        for job in self.open.values_mut().filter(|job| job.1 == Some(at.session)) {
+            job.1 = None;
+        }
     }
 }

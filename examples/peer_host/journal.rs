@@ -288,8 +288,8 @@ impl Contents {
         for record in commit {
             match record {
                 Record::KeepEntries(kept) => {
-                    self.log.extract_if(..kept.start(), |_, _| true).for_each(drop);
-                    self.log.extract_if((Excluded(kept.end()), Unbounded), |_, _| true).for_each(drop);
+                    for _ in self.log.extract_if(..kept.start(), |_, _| true) {}
+                    for _ in self.log.extract_if((Excluded(kept.end()), Unbounded), |_, _| true) {}
                 }
                 Record::AddEntry(entry) => drop(self.log.insert(entry.zxid, entry)),
                 Record::RemoveSnapshot(key) => drop(self.snapshots.remove(&key)),

@@ -203,10 +203,9 @@ async fn heal(world: &World, machines: &[Machine], ledger: &Ledger) {
     let mut healthy_looks = 0;
     while healthy_looks < 15 {
         assert!(world.now() < deadline, "the replicas have not recovered");
-        machines
-            .iter()
-            .filter(|machine| !machine.host.is_running())
-            .for_each(|machine| machine.host.restart());
+        for machine in machines.iter().filter(|machine| !machine.host.is_running()) {
+            machine.host.restart();
+        }
         world.sleep(Duration::from_millis(100)).await;
         let mut has_leader = false;
         for machine in machines {

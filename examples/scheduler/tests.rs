@@ -128,7 +128,9 @@ async fn await_service(world: &World, round: u32) {
 /// Returns a job that was accepted, and has never run.
 async fn lost_job(world: World, has_bug: bool) -> Option<String> {
     let ledger = Shared::<Ledger>::default();
-    (0..3).for_each(|number| start_replica(&world, number, app_of(number, &ledger), has_bug));
+    for number in 0..3 {
+        start_replica(&world, number, app_of(number, &ledger), has_bug);
+    }
     await_service(&world, 0).await;
     let (calls, seed) = (Arc::clone(&ledger), world.seed());
     world.host("caller", move |_| call(Arc::clone(&calls), SeededRng::seed_from_u64(seed)));
@@ -270,7 +272,9 @@ fn request_that_may_have_been_executed_is_not_retried() {
 #[test]
 fn bad_jobs_are_rejected() {
     simulate_with(0..1, &WorldConfig::without_servers(), async |world: World| {
-        (0..3).for_each(|number| start_replica(&world, number, app_of(number, &Shared::default()), false));
+        for number in 0..3 {
+            start_replica(&world, number, app_of(number, &Shared::default()), false);
+        }
         await_service(&world, 0).await;
         let caller = world.host("caller", |_| async {
             assert_eq!(request(0, Request::put("/jobs/a%2Fb")).await, Some(StatusCode::BAD_REQUEST));

@@ -61,7 +61,9 @@ async fn service(settings: String) -> Result<(), BoxError> {
 fn commands() -> Receiver<()> {
     let (send, commands) = smol::channel::unbounded();
     thread::spawn(move || {
-        std::io::stdin().lines().for_each(|_| send.try_send(()).unwrap());
+        for _ in std::io::stdin().lines() {
+            send.try_send(()).unwrap();
+        }
         // The test has ended.
         std::process::exit(1);
     });
@@ -184,7 +186,9 @@ fn check(test: &'static str, main: fn(String) -> Result<(), BoxError>) -> Option
         return None;
     }
     let mut replicas = Replicas::new(test);
-    (0..3).for_each(|replica| replicas.start(replica));
+    for replica in 0..3 {
+        replicas.start(replica);
+    }
 
     let stopped = replicas.job_moves_from(None);
     let id = replicas.process(stopped.replica).id();

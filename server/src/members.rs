@@ -157,7 +157,7 @@ let new = parse(&options.new)?;
 }
 
 fn number(text: &str) -> Result<u64, &'static str> {
-    text.strip_prefix("server.").unwrap_or(text).parse().map_err(|_| "write the server id, for example 4")
+    text.trim_prefix("server.").parse().map_err(|_| "write the server id, for example 4")
 }
 
 fn parse(servers: &str) -> Result<Ensemble, Box<dyn Error>> {
@@ -190,7 +190,10 @@ fn check_addresses(
     for (server, _) in members.members() {
         let old = current.address(server).map(|line| &line.quorum);
         let new = members.address(server).map(|line| &line.quorum);
-        let Some(address) = new.filter(|_| new != old) else { continue };
+        if new == old {
+            continue;
+        }
+        let Some(address) = new else { continue };
         match Handle::current().block_on(config.probe(server, &address.to_string())) {
             Ok(()) => {}
             Err(error @ (LinkError::Refused(_) | LinkError::Tls(_))) => {

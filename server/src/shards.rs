@@ -49,7 +49,9 @@ async fn read(ShardsOptions { path, server }: &ShardsOptions) -> Result<String, 
     // The result is complete, and the session would expire.
     drop(client.close().await);
     let mut rows: BTreeMap<_, _> = members.values().map(|address| (Some(address), Vec::new())).collect();
-    (0..count).for_each(|shard| rows.entry(owners.get(&shard.to_string())).or_default().push(shard));
+    for shard in 0..count {
+        rows.entry(owners.get(&shard.to_string())).or_default().push(shard);
+    }
     let mut text = format!("{:<24}  {:>5}  shards\n", "owner", "count");
     for (owner, shards) in rows {
         let owner = owner.map_or("(nobody)".to_owned(), |address| printable(address));

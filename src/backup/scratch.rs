@@ -127,7 +127,9 @@ impl File for Arc<ScratchFile> {
             let skipped = offset.saturating_sub(*start) as usize;
             let at = start.saturating_sub(offset) as usize;
             if let (Some(bytes), Some(buffer)) = (bytes.get(skipped..), buffer.get_mut(at..)) {
-                buffer.iter_mut().zip(bytes).for_each(|(old, new)| *old = *new);
+                for (old, new) in buffer.iter_mut().zip(bytes) {
+                    *old = *new;
+                }
             }
         }
         Ok(count)

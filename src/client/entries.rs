@@ -20,7 +20,9 @@ impl Client {
     /// let mut after = Some(Box::<str>::default());
     /// while let Some(name) = after {
     ///     let page = client.entries("/users").after(name).await?;
-    ///     page.entries.iter().for_each(|entry| println!("{}: {:?}", entry.name, entry.data));
+    ///     for entry in &page.entries {
+    ///         println!("{}: {:?}", entry.name, entry.data);
+    ///     }
     ///     after = page.next;
     /// }
     /// # Ok(())

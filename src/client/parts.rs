@@ -34,7 +34,11 @@ impl Part {
     pub(crate) fn each_changed(request: &Request, visit: &mut impl FnMut(Self)) {
         match request {
             Request::CloseSession | Request::ChangeMembers(_) => visit(Self::Subtree("/".into())),
-            other => other.as_write().into_iter().for_each(|write| Self::of_write(write, visit)),
+            other => {
+                if let Some(write) = other.as_write() {
+                    Self::of_write(write, visit);
+                }
+            }
         }
     }
 
@@ -47,7 +51,11 @@ impl Part {
             | Read::Acl { path } => visit(Self::Node(path.clone())),
             Read::CountDescendants { path } => visit(Self::Subtree(path.clone())),
             Read::Ephemerals { prefix } => visit(Self::Subtree(prefix.parent_str().unwrap_or("/").into())),
-            Read::Multi(reads) => reads.iter().for_each(|read| Self::of_read(read, visit)),
+            Read::Multi(reads) => {
+                for read in reads.iter() {
+                    Self::of_read(read, visit);
+                }
+            }
         }
     }
 
@@ -60,7 +68,11 @@ impl Part {
                 visit(Self::Subtree(path.clone()));
             }
             Write::Check { .. } => {}
-            Write::Multi(writes) => writes.iter().for_each(|write| Self::of_write(write, visit)),
+            Write::Multi(writes) => {
+                for write in writes.iter() {
+                    Self::of_write(write, visit);
+                }
+            }
         }
     }
 }

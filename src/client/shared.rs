@@ -128,7 +128,9 @@ impl Shared {
         inner.window.issue(id.1, call);
         let driver = if inner.window.has_entered() { inner.driver.take() } else { None };
         drop(inner);
-        driver.into_iter().for_each(Waker::wake);
+        if let Some(waker) = driver {
+            waker.wake();
+        }
         Ok(id)
     }
 
@@ -142,7 +144,10 @@ impl Shared {
         let inner = self.inner.lock();
         let is_first = inner.window.is_empty() && !self.callers.has_releases();
         let is_allowed = (is_first || is_local) && !inner.direct_budget.is_spent();
-        let access = inner.direct.as_ref().filter(|_| is_allowed)?.clone();
+        if !is_allowed {
+            return None;
+        }
+        let access = inner.direct.as_ref()?.clone();
         let valid_until = inner.valid_until?;
         // The host's code runs during the read, and may use this client.
         drop(inner);
@@ -184,7 +189,9 @@ impl Shared {
         // Dropping the call wakes its task, which may call a method of `self`, so the lock must be free.
         drop(inner);
         drop(call);
-        driver.into_iter().for_each(Waker::wake);
+        if let Some(waker) = driver {
+            waker.wake();
+        }
         // The call may have been issued in this same poll.
         free_driver();
     }
@@ -201,7 +208,9 @@ impl Shared {
         inner.abandoned = true;
         let driver = inner.driver.take();
         drop(inner);
-        driver.into_iter().for_each(Waker::wake);
+        if let Some(waker) = driver {
+            waker.wake();
+        }
         free_driver();
     }
 
@@ -248,7 +257,9 @@ impl Shared {
             drop(inner);
             // Wakes the tasks that wait for the end of the session.
             let waiting = listeners.iter().filter(|listener| listener.follows_validity);
-            waiting.for_each(|listener| listener.mailbox.push(state, |latest| latest));
+            for listener in waiting {
+                listener.mailbox.push(state, |latest| latest);
+            }
         }
     }
 
@@ -320,7 +331,9 @@ impl Shared {
                 listener.mailbox.close();
             }
         }
-        connecting.into_values().for_each(Waker::wake);
+        for waker in connecting.into_values() {
+            waker.wake();
+        }
     }
 
     /// Makes every call fail from now on. Returns the calls that the driver has not taken yet.

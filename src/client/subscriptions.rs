@@ -60,19 +60,25 @@ impl Subscriptions {
 
     /// Handles the loss of the connection. All events up to `events_through` had arrived on it.
     pub(super) fn disconnected(&mut self, events_through: Zxid) {
-        self.all.values_mut().for_each(|subscription| subscription.disconnected(events_through));
+        for subscription in self.all.values_mut() {
+            subscription.disconnected(events_through);
+        }
     }
 
     /// Reports a gap to all streams: up to `now`, they have missed the events that only the new identity may see.
     pub(super) fn identity_added(&mut self, now: Zxid) {
         let live = self.all.values_mut().filter(|subscription| subscription.is_live());
-        live.for_each(|subscription| subscription.restarted(now));
+        for subscription in live {
+            subscription.restarted(now);
+        }
     }
 
     /// Ends all streams.
     pub(super) fn end(&mut self) {
         self.by_path.clear();
-        std::mem::take(&mut self.all).into_values().for_each(|subscription| subscription.end());
+        for subscription in std::mem::take(&mut self.all).into_values() {
+            subscription.end();
+        }
     }
 }
 

@@ -234,7 +234,9 @@ impl OneShots {
             let table = self.table(kind);
             table.retain(|_, entries| {
                 entries.retain(|entry| !entry.fire.is_canceled());
-                entries.iter_mut().for_each(|entry| entry.is_restored = true);
+                for entry in entries.iter_mut() {
+                    entry.is_restored = true;
+                }
                 !entries.is_empty()
             });
             waiting.extend(table.keys().map(|path| (kind, path.clone())));

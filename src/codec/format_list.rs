@@ -39,7 +39,9 @@ impl FormatList {
     /// Adds one line with the encoded bytes of `example`.
     pub(crate) fn add_record(&mut self, name: &str, example: &impl Serialize) {
         write!(self.0, "{name} ").unwrap();
-        encode(example).unwrap().iter().for_each(|byte| write!(self.0, "{byte:02x}").unwrap());
+        for byte in encode(example).unwrap().iter() {
+            write!(self.0, "{byte:02x}").unwrap();
+        }
         self.0.push('\n');
     }
 

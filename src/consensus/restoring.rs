@@ -143,7 +143,9 @@ impl Restoring {
         outputs: &mut VecDeque<ConsensusOutput>,
     ) -> Result<(), ConsensusError> {
         let mut stored = Lineage::default();
-        self.recovered.epoch_ends.iter().for_each(|end| stored.push(*end));
+        for end in self.recovered.epoch_ends.iter() {
+            stored.push(*end);
+        }
         for LogEntry { zxid, payload, .. } in entries {
             if !stored.continues_with(self.delivered, zxid) {
                 return Err(ConsensusError::LogGap(self.delivered));

@@ -209,7 +209,9 @@ impl Running {
             ZabOutput::Established { epoch } | ZabOutput::Synced { epoch } => {
                 self.snapshots.forget_transfer();
                 self.protocol.begin_serving(now, epoch, &mut self.notices);
-                std::mem::take(&mut self.awaiting_epoch).into_iter().for_each(|payload| self.append(payload));
+                for payload in std::mem::take(&mut self.awaiting_epoch) {
+                    self.append(payload);
+                }
                 outputs.push_back(ConsensusOutput::Serving { epoch });
             }
             ZabOutput::LinkLost => self.stop_serving(outputs),

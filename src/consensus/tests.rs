@@ -64,7 +64,9 @@ impl Net {
             proposed: 0,
             snapshots_sent: 0,
         };
-        (1..=members).for_each(|number| net.start(sid(number)));
+        for number in 1..=members {
+            net.start(sid(number));
+        }
         net.run_until("a leader", |net| net.hosts.keys().all(|server| net.get(*server).voters().is_some()));
         net
     }
@@ -110,7 +112,9 @@ impl Net {
 
     fn input(&mut self, server: ServerId, input: ConsensusInput) {
         let now = self.now();
-        self.host(server).consensus.iter_mut().for_each(|own| own.handle_input(now, input.clone()));
+        if let Some(own) = &mut self.host(server).consensus {
+            own.handle_input(now, input.clone());
+        }
     }
 
     fn propose(&mut self, server: ServerId) -> bool {
@@ -234,7 +238,9 @@ fn all_servers_get_the_same_entries_despite_crashes_and_a_faulty_network() {
         net.faults = 0;
         let stopped: Vec<_> =
             (1..=4).map(sid).filter(|server| net.hosts[server].consensus.is_none()).collect();
-        stopped.into_iter().for_each(|server| net.start(server));
+        for server in stopped {
+            net.start(server);
+        }
         net.commit(sid(4));
         net.run_until("end of the proposals", |net| net.hosts.values().all(|host| host.owed.is_empty()));
         assert!(net.history.len() > 10, "seed {seed}");
@@ -246,11 +252,19 @@ fn all_servers_get_the_same_entries_despite_crashes_and_a_faulty_network() {
 #[test]
 fn emptied_server_gets_a_snapshot_and_founds_nothing() {
     let mut net = Net::new(1, 3, 3);
-    (0..30).for_each(|_| net.commit(sid(1)));
-    (1..=3).for_each(|number| net.crash(sid(number)));
+    for _ in 0..30 {
+        net.commit(sid(1));
+    }
+    for number in 1..=3 {
+        net.crash(sid(number));
+    }
     net.host(sid(3)).storage = MemoryStorage::with_lost_data();
-    [1, 3].into_iter().for_each(|number| net.start(sid(number)));
-    (0..5_000).for_each(|_| net.step());
+    for number in [1, 3] {
+        net.start(sid(number));
+    }
+    for _ in 0..5_000 {
+        net.step();
+    }
     assert!(!net.propose(sid(1)), "a server that has lost its data must not count");
     net.start(sid(2));
     net.commit(sid(3));
@@ -260,8 +274,12 @@ fn emptied_server_gets_a_snapshot_and_founds_nothing() {
 #[test]
 fn new_majority_founds_nothing_while_a_server_loads_its_data() {
     let mut net = Net::new(1, 3, 3);
-    (0..30).for_each(|_| net.commit(sid(1)));
-    (1..=3).for_each(|number| net.crash(sid(number)));
+    for _ in 0..30 {
+        net.commit(sid(1));
+    }
+    for number in 1..=3 {
+        net.crash(sid(number));
+    }
     net.start(sid(1));
     net.step();
     // The first read never ends, and the first claims are lost.
@@ -270,7 +288,9 @@ fn new_majority_founds_nothing_while_a_server_loads_its_data() {
         net.host(server).storage = MemoryStorage::new();
         net.start(server);
     }
-    (0..3_000).for_each(|_| net.step());
+    for _ in 0..3_000 {
+        net.step();
+    }
     assert!(net.get(sid(1)).zab().is_none(), "the loading has ended");
     assert_eq!(net.leader(), None);
     assert_eq!(
@@ -289,14 +309,20 @@ fn voters_are_replaced_under_load_and_the_old_leader_hands_over() {
             if net.rng.chance(1, 10) {
                 net.propose(sid(5));
             }
-            if let Some(leader) = net.leader().filter(|_| net.rng.chance(1, 300)) {
+            if let Some(leader) = net.leader()
+                && net.rng.chance(1, 300)
+            {
                 net.input(leader, ConsensusInput::ChangeVoters(new.clone()));
             }
             net.leader() >= Some(sid(4)) && (4..=6).all(|number| net.get(sid(number)).voters() == Some(&new))
         });
         let members: BTreeSet<_> = [4, 5, 6].map(sid).into();
-        (1..=3).for_each(|number| net.crash(sid(number)));
-        (4..=6).for_each(|number| net.input(sid(number), ConsensusInput::SetMembers(members.clone())));
+        for number in 1..=3 {
+            net.crash(sid(number));
+        }
+        for number in 4..=6 {
+            net.input(sid(number), ConsensusInput::SetMembers(members.clone()));
+        }
         net.commit(sid(6));
     }
 }
@@ -308,7 +334,9 @@ fn lone_voter() -> Net {
         net.crash(server);
         net.host(server).storage = MemoryStorage::with_lost_data();
     }
-    (0..30).for_each(|_| net.commit(sid(1)));
+    for _ in 0..30 {
+        net.commit(sid(1));
+    }
     // Until it restarts, the leader has all entries in memory.
     net.start(sid(1));
     net.commit(sid(1));
@@ -325,7 +353,9 @@ fn early_change_of_the_voters_neither_stalls_writes_nor_restarts_snapshots() {
         let mut net = lone_voter();
         let epoch = net.get(sid(1)).zab().unwrap().epoch();
         net.input(sid(1), ConsensusInput::ChangeVoters(three_voters()));
-        [2, 3].into_iter().for_each(|number| net.start(sid(number)));
+        for number in [2, 3] {
+            net.start(sid(number));
+        }
         // The snapshots take longer than the leader would wait for absent voters.
         let end = net.now + Duration::from_millis(1_500);
         while net.now < end {
@@ -354,11 +384,17 @@ fn early_change_of_the_voters_is_forgotten_if_it_expires_or_is_cancelled() {
         if is_cancelled {
             net.input(sid(1), ConsensusInput::ChangeVoters(old.clone()));
         } else {
-            (0..700).for_each(|_| net.step());
+            for _ in 0..700 {
+                net.step();
+            }
         }
-        [2, 3].into_iter().for_each(|number| net.start(sid(number)));
+        for number in [2, 3] {
+            net.start(sid(number));
+        }
         net.commit(sid(2));
-        (0..500).for_each(|_| net.step());
+        for _ in 0..500 {
+            net.step();
+        }
         assert_eq!(net.get(sid(1)).voters(), Some(&old));
     }
 }
@@ -378,7 +414,9 @@ fn change_to_the_weight_0_survives_a_power_cut_of_the_leader_at_any_time() {
         net.commit(sid(1));
         let leader = net.leader().unwrap();
         net.input(leader, ConsensusInput::ChangeVoters(weighted(&[leader])));
-        (0..millis).for_each(|_| net.step());
+        for _ in 0..millis {
+            net.step();
+        }
         // The leader's disk stops, while its messages still arrive.
         for _ in 0..20 {
             net.events.retain(|(_, to, event)| *to != leader || !matches!(event, Event::Task(_)));
@@ -402,7 +440,9 @@ fn voters_without_any_weight_are_ignored() {
 fn voters_stay_members_although_the_host_omits_them() {
     let mut net = Net::new(0, 3, 3);
     net.commit(sid(1));
-    (1..=3).for_each(|number| net.input(sid(number), ConsensusInput::SetMembers([sid(number)].into())));
+    for number in 1..=3 {
+        net.input(sid(number), ConsensusInput::SetMembers([sid(number)].into()));
+    }
     net.commit(sid(1));
 }
 
@@ -459,7 +499,9 @@ fn wrong_reports_of_health_cost_only_time() {
             let later = net.now + Duration::from_millis(20);
             net.run_until("time to pass", |net| net.now >= later);
         }
-        (1..=3).for_each(|number| net.commit(sid(number)));
+        for number in 1..=3 {
+            net.commit(sid(number));
+        }
         net.run_until("one history", |net| net.hosts.values().all(|host| host.state == net.history));
         assert!(net.history.len() > 3, "seed {seed}");
     }
@@ -506,7 +548,9 @@ fn log_gives_the_reasons_for_a_lost_link_and_for_not_serving() {
     let leader = net.leader().unwrap();
     for other in (1..=3).map(sid).filter(|other| *other != leader) {
         net.crash(other);
-        (0..5_000).for_each(|_| net.step());
+        for _ in 0..5_000 {
+            net.step();
+        }
     }
     for reason in ["the learner is silent", "the quorum was lost", "take no part"] {
         assert_eq!(log.lines_with(reason), 1, "{reason}");

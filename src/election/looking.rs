@@ -67,7 +67,7 @@ impl Looking {
         pause: Option<Pause>,
     ) -> Self {
         Self {
-            candidate: history.filter(|_| may_lead && pause.is_none()),
+            candidate: if may_lead && pause.is_none() { history } else { None },
             may_lead,
             history,
             since: now,
@@ -121,7 +121,7 @@ impl Looking {
             self.pause = None;
             self.needed_at = None;
             self.since = now;
-            self.candidate = self.history.filter(|_| self.may_lead);
+            self.candidate = if self.may_lead { self.history } else { None };
         }
         returns
     }
@@ -145,10 +145,10 @@ impl Looking {
     /// a change, because the candidate may have stored the new voters but not yet the new epoch. In that case this server
     /// starts to vote only if the candidate still reaches no quorum after the grace period.
     pub(super) fn accept_vote_request(&mut self, config: &ElectionConfig, now: Time, request: &Notification) {
-        let Some((candidate, own)) = request.candidate.zip(self.history).filter(|_| request.wants_answer)
-        else {
+        if !request.wants_answer {
             return;
-        };
+        }
+        let Some((candidate, own)) = request.candidate.zip(self.history) else { return };
         let is_stuck = !request.reaches_quorum && self.since + config.grace() <= now;
         // Only a server that has had a leader can have missed a change of voters.
         let may_be_new = own.epoch > Epoch::ZERO && candidate.freshness() >= own.freshness();
@@ -220,7 +220,10 @@ impl Looking {
     /// Servers with a newer history do not count, because they never vote for this server. If they counted, a candidate
     /// that cannot win could block one that can. (SCN-28)
     pub(super) fn can_reach_quorum(&self, config: &ElectionConfig) -> bool {
-        let Some(own) = self.candidate.filter(|_| self.may_lead) else { return false };
+        if !self.may_lead {
+            return false;
+        }
+        let Some(own) = self.candidate else { return false };
         config.quorum.is_reached(|server| {
             if server == config.server {
                 return true;
@@ -273,10 +276,10 @@ impl Looking {
             let is_candidate = notification.state == ServerState::Looking
                 && notification.round == round
                 && notification.hears_you;
-            notification
-                .candidate
-                .filter(|_| is_candidate)
-                .map(|vote| (notification.reaches_quorum, report.since, vote))
+            if !is_candidate {
+                return None;
+            }
+            notification.candidate.map(|vote| (notification.reaches_quorum, report.since, vote))
         })
     }
 
@@ -314,7 +317,7 @@ impl Looking {
         vote: Option<Vote>,
         now: Time,
     ) -> Option<JoinableLeader> {
-        let withheld = self.history.filter(|_| self.sits_out());
+        let withheld = if self.sits_out() { self.history } else { None };
         let epoch = self.history.map(|own| own.epoch);
         let would_depose = |leader: &Vote| {
             !leader.is_for_leader() && withheld.is_some_and(|own| own.freshness() > leader.freshness())
@@ -347,15 +350,21 @@ impl Looking {
     /// Applies `change` to every deadline.
     pub(super) fn change_deadlines(&mut self, mut change: impl FnMut(&mut Time)) {
         change(&mut self.resend_at);
-        self.pause.iter_mut().map(|pause| &mut pause.until).chain(&mut self.needed_at).for_each(&mut change);
+        for time in self.pause.iter_mut().map(|pause| &mut pause.until).chain(&mut self.needed_at) {
+            change(time);
+        }
         let join_at = self.join_at.as_mut().map(|(_, at)| at);
-        [self.lead_at.as_mut(), join_at, self.grace_ends_at.as_mut()].into_iter().flatten().for_each(change);
+        for time in [self.lead_at.as_mut(), join_at, self.grace_ends_at.as_mut()].into_iter().flatten() {
+            change(time);
+        }
     }
 
     /// Applies `change` to every start time.
     pub(super) fn change_start_times(&mut self, mut change: impl FnMut(&mut Time)) {
         change(&mut self.since);
-        self.reports.values_mut().for_each(|report| change(&mut report.since));
+        for report in self.reports.values_mut() {
+            change(&mut report.since);
+        }
     }
 }
 

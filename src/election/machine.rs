@@ -338,7 +338,7 @@ impl Election {
     /// Returns the leader, which may be this server, or `None` while the server is looking.
     #[must_use]
     pub fn leader(&self) -> Option<ServerId> {
-        self.vote.filter(|_| self.state != ServerState::Looking).map(|vote| vote.sid)
+        if self.state == ServerState::Looking { None } else { self.vote.map(|vote| vote.sid) }
     }
 
     /// Returns the voters that the election still lacks, or `None` if the server is not looking for a leader.

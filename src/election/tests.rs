@@ -53,10 +53,14 @@ fn restart_with_history() {
     for (server, counter) in [(1, 8), (2, 8), (3, 8), (4, 7), (5, 7)] {
         net.history(server, 1, counter);
     }
-    [1, 2, 3].into_iter().for_each(|server| net.boot(server));
+    for server in [1, 2, 3] {
+        net.boot(server);
+    }
     net.run(SETTLE_TIME);
     assert_eq!(net.votes(), [(1, 3), (2, 3), (3, 3)]);
-    [4, 5].into_iter().for_each(|server| net.boot(server));
+    for server in [4, 5] {
+        net.boot(server);
+    }
     net.run(SETTLE_TIME);
     assert_eq!(net.agreed(), Some(3));
 
@@ -64,7 +68,9 @@ fn restart_with_history() {
     for (server, counter) in [(1, 8), (2, 8), (4, 7)] {
         net.history(server, 1, counter);
     }
-    [3, 5].into_iter().for_each(|server| net.crash(server));
+    for server in [3, 5] {
+        net.crash(server);
+    }
     let took = net.run_until(2 * GIVE_UP, |net| net.agreed() == Some(2));
 
     assert!(took.is_some(), "2 leads: {:?}", net.votes());
@@ -85,7 +91,9 @@ fn fresher_zxid_beats_larger_sid() {
     let mut net = Network::of(3);
     net.history(1, 1, 9);
     net.history(2, 1, 10);
-    [1, 2].into_iter().for_each(|server| net.boot(server));
+    for server in [1, 2] {
+        net.boot(server);
+    }
     net.run(SETTLE_TIME);
     assert_eq!(net.votes(), [(1, 2), (2, 2)]);
     assert_eq!([1, 2].map(|server| net.state(server)), [Following, Leading]);
@@ -94,7 +102,9 @@ fn fresher_zxid_beats_larger_sid() {
 #[test]
 fn joining_server_finds_the_leader() {
     let mut net = Network::of(3);
-    [1, 2].into_iter().for_each(|server| net.boot(server));
+    for server in [1, 2] {
+        net.boot(server);
+    }
     net.run(SETTLE_TIME);
     assert_eq!(net.agreed(), Some(2));
     let before = net.election(2).vote();
@@ -147,8 +157,16 @@ fn scn_28_dead_candidate_is_not_elected() {
 fn candidate_that_fails_late_in_a_long_election_is_soon_replaced() {
     let faults: [fn(&mut Network); 3] = [
         |net| net.crash(5),
-        |net| (1..=4).for_each(|server| net.cut_one_way(5, server)),
-        |net| (1..=4).for_each(|server| net.cut_one_way(server, 5)),
+        |net| {
+            for server in 1..=4 {
+                net.cut_one_way(5, server);
+            }
+        },
+        |net| {
+            for server in 1..=4 {
+                net.cut_one_way(server, 5);
+            }
+        },
     ];
     for (number, fail) in faults.into_iter().enumerate() {
         let mut net = Network::of(5);
@@ -181,7 +199,9 @@ fn scn_28_leader_that_dies_right_after_its_election_is_replaced() {
 fn scn_29_late_server_receives_equal_votes() {
     // SCN-29: servers joined the leader at different times, in different rounds.
     let mut net = Network::of(5);
-    (1..=3).for_each(|server| net.boot(server));
+    for server in 1..=3 {
+        net.boot(server);
+    }
     net.run(SETTLE_TIME);
     net.crash(1);
     net.run(SETTLE_TIME / 10);

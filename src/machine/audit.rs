@@ -81,7 +81,10 @@ struct Effect {
 fn run(state: &mut dyn Instance, call: Call<'_>, at: &Context) -> Result<Option<Effect>, Failure> {
     let Ok(outcome) = state.call(call, None, at) else { return Ok(None) };
     let reply = outcome.map(|Encoded { bytes, hash }| {
-        let decoded = state.hashes_of_reply(&bytes).filter(|_| matches!(call, Call::Command(..)));
+        let decoded = match state.hashes_of_reply(&bytes) {
+            Some(hashes) if matches!(call, Call::Command(..)) => Some(hashes),
+            _ => None,
+        };
         Hashes { content: decoded.map_or(hash, |decoded| decoded.content), fingerprint: Some(hash) }
     });
     Ok(Some(Effect { reply, state: state.hashes()? }))
@@ -110,7 +113,7 @@ impl Reordered {
 
     fn without_order(&self, Effect { reply, state }: Effect) -> Effect {
         let mask = |hashes: Hashes, is_reordered: bool| Hashes {
-            fingerprint: hashes.fingerprint.filter(|_| !is_reordered),
+            fingerprint: if is_reordered { None } else { hashes.fingerprint },
             ..hashes
         };
         Effect { reply: reply.map(|reply| mask(reply, self.reply)), state: mask(state, self.state) }

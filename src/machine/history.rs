@@ -27,7 +27,9 @@ impl History {
     pub(super) fn add(&mut self, hash: u64) {
         self.hash = chain(self.hash, hash);
         self.since.take_if(|(_, added)| added.len() >= MAX_KEPT);
-        self.since.iter_mut().for_each(|(_, added)| added.push(hash));
+        if let Some((_, added)) = &mut self.since {
+            added.push(hash);
+        }
     }
 
     /// Prepares for [`adopt`](Self::adopt). `zxid` is that of the current state.

@@ -158,7 +158,10 @@ where
     let (hash, bytes) = inspected.unwrap_or_else(|error| (hash(0), Err(error)));
     let bytes =
         bytes.unwrap_or_else(|error| encoding::failure(&format!("the server cannot encode it: {error}")));
-    let hash = hash.filter(|_| bytes.len() <= MAX_REPLY_LEN).ok_or(ErrorCode::ReplyTooLarge)?;
+    if bytes.len() > MAX_REPLY_LEN {
+        return Err(ErrorCode::ReplyTooLarge);
+    }
+    let hash = hash.ok_or(ErrorCode::ReplyTooLarge)?;
     Ok(Encoded { bytes: share(bytes), hash })
 }
 

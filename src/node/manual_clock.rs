@@ -27,7 +27,9 @@ impl ManualClock {
         state.time += duration;
         let sleepers = std::mem::take(&mut state.sleepers);
         drop(state);
-        sleepers.into_iter().for_each(|(_, waker)| waker.wake());
+        for (_, waker) in sleepers {
+            waker.wake();
+        }
     }
 
     /// Advances the clock to the earliest deadline.

@@ -105,7 +105,9 @@ impl Peer {
         while let Some(from) = cursor {
             cursor = self.list_more(&mut inspection, from);
         }
-        inspection.sessions.iter_mut().for_each(|report| report.ephemerals.sort_unstable());
+        for report in inspection.sessions.iter_mut() {
+            report.ephemerals.sort_unstable();
+        }
         Some(inspection)
     }
 
@@ -164,7 +166,7 @@ impl Peer {
                         left = left.saturating_sub(cost(path));
                         paths.push(path.clone());
                     }
-                    let last = paths.last().cloned().filter(|_| rest.next().is_some());
+                    let last = if rest.next().is_some() { paths.last().cloned() } else { None };
                     if let Some(report) = inspection.watches.last_mut() {
                         report.paths.extend(paths.into_iter().filter(is_shown));
                     }

@@ -184,7 +184,9 @@ impl Peer {
             votes: BTreeMap::new(),
             outputs: config.first_addresses().map(Output::SetPeers).into_iter().collect(),
         };
-        config.ensemble.members().for_each(|(server, _)| start.claim(server));
+        for (server, _) in config.ensemble.members() {
+            start.claim(server);
+        }
         Ok(Self { start: Some(Box::new(start)), ..Self::assemble(config, blank(), None, now) })
     }
 
@@ -264,7 +266,7 @@ impl Peer {
 
     /// Returns the zxid after which the peer still needs entries of the log, or `None` if it needs none now.
     pub(super) fn replay_after(&self) -> Option<Zxid> {
-        self.keeper.replay_after(&self.core).filter(|_| !self.halted)
+        if self.halted { None } else { self.keeper.replay_after(&self.core) }
     }
 
     pub(super) fn handle_input_while_loading(&mut self, input: Input) {

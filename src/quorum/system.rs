@@ -150,7 +150,9 @@ fn with_descending<T: Ord + Copy, R>(
     let mut few = [filler; FEW];
     let mut many = Vec::new();
     let sorted = if let Some(slots) = few.get_mut(..len) {
-        slots.iter_mut().zip(items).for_each(|(slot, item)| *slot = item);
+        for (slot, item) in slots.iter_mut().zip(items) {
+            *slot = item;
+        }
         slots
     } else {
         many.extend(items);

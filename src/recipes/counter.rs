@@ -116,10 +116,9 @@ impl Additions {
     fn take_waiting(&self) -> Vec<Weak<Addition>> {
         let taken = std::mem::take(&mut *self.waiting.lock());
         if let Some(round) = self.round.lock().as_ref().and_then(WeakShared::upgrade) {
-            taken
-                .iter()
-                .filter_map(Weak::upgrade)
-                .for_each(|addition| drop(addition.round.set(round.clone())));
+            for addition in taken.iter().filter_map(Weak::upgrade) {
+                drop(addition.round.set(round.clone()));
+            }
         }
         taken
     }

@@ -92,7 +92,9 @@ impl MirrorCopy {
     pub(super) fn publish(mut copy: MutexGuard<'_, Self>) {
         let reader = copy.unreported.as_mut().and_then(|unreported| unreported.reader.take());
         drop(copy);
-        reader.into_iter().for_each(Waker::wake);
+        if let Some(waker) = reader {
+            waker.wake();
+        }
     }
 
     /// Returns the next change. After the error that has ended the updates, returns `None`.

@@ -143,7 +143,9 @@ impl MultiGuard {
     pub async fn lost(&self) -> Loss {
         let mut losses: FuturesUnordered<_> = self.guards.iter().map(Guard::lost).collect();
         if let Some(loss) = losses.next().await {
-            self.guards.iter().for_each(Guard::mark_lost);
+            for guard in self.guards.iter() {
+                guard.mark_lost();
+            }
             return loss;
         }
         // Without any locks, only the session can be lost.

@@ -111,7 +111,9 @@ impl Tenure {
 
     /// Returns a future that runs `task` inside this tenure, and drops it at the end.
     pub(crate) fn adopt<F: Future>(&self, task: F) -> impl Future<Output = Option<F::Output>> + use<F> {
-        self.lineage().for_each(|state| state.has_had_task.cancel());
+        for state in self.lineage() {
+            state.has_had_task.cancel();
+        }
         let tokens = Vec::from_iter(self.lineage().map(|state| state.tasks.token()));
         let ended = self.0.ended.clone();
         let task = self.enter(task);
@@ -139,7 +141,9 @@ impl Tenure {
     }
 
     pub(crate) fn duty(&self) -> Duty {
-        self.lineage().for_each(|state| state.has_had_duty.cancel());
+        for state in self.lineage() {
+            state.has_had_duty.cancel();
+        }
         Duty { _tokens: self.lineage().map(|state| state.duties.token()).collect() }
     }
 

@@ -23,7 +23,9 @@ impl Chroot {
         match request {
             Request::ConditionalWrite(command) if command.conditions.has_command() => {
                 if let Write::Multi(writes) = &mut command.write {
-                    writes.iter_mut().rev().skip(1).for_each(|check| self.enter_write(check));
+                    for check in writes.iter_mut().rev().skip(1) {
+                        self.enter_write(check);
+                    }
                 }
             }
             Request::Read { read: Read::Exists { path }, .. } => self.enter_watched(path),
@@ -40,11 +42,12 @@ impl Chroot {
                     self.enter_watched(path)
                 }
                 WatchRequest::Restore { data, exist, child, persistent, recursive, .. } => {
-                    [data, exist].into_iter().flatten().for_each(|path| self.enter_watched(path));
-                    [child, persistent, recursive]
-                        .into_iter()
-                        .flatten()
-                        .for_each(|path| self.enter_path(path));
+                    for path in [data, exist].into_iter().flatten() {
+                        self.enter_watched(path);
+                    }
+                    for path in [child, persistent, recursive].into_iter().flatten() {
+                        self.enter_path(path);
+                    }
                 }
             },
             _ => {}
@@ -62,12 +65,20 @@ impl Chroot {
                 Ok(Answer::Written(written)) => self.leave_written(written),
                 Ok(Answer::Found(found)) => self.leave_found(found),
                 Ok(Answer::Changes(page)) => {
-                    page.changes.iter_mut().for_each(|change| self.leave_path(&mut change.path));
+                    for change in page.changes.iter_mut() {
+                        self.leave_path(&mut change.path);
+                    }
                 }
                 Ok(Answer::ChangedNodes(nodes)) => {
-                    nodes.iter_mut().for_each(|(path, _)| self.leave_path(path))
+                    for (path, _) in nodes.iter_mut() {
+                        self.leave_path(path);
+                    }
                 }
-                Ok(Answer::Resumed { missed }) => missed.iter_mut().for_each(|event| self.leave_event(event)),
+                Ok(Answer::Resumed { missed }) => {
+                    for event in missed.iter_mut() {
+                        self.leave_event(event);
+                    }
+                }
                 _ => {}
             },
             Delivery::Connected(_) | Delivery::Closed(_) => {}
@@ -82,7 +93,11 @@ impl Chroot {
             | Write::SetData { path, .. }
             | Write::SetAcl { path, .. }
             | Write::Check { path, .. } => self.enter_path(path),
-            Write::Multi(writes) => writes.iter_mut().for_each(|write| self.enter_write(write)),
+            Write::Multi(writes) => {
+                for write in writes.iter_mut() {
+                    self.enter_write(write);
+                }
+            }
         }
     }
 
@@ -99,7 +114,11 @@ impl Chroot {
                 "" | "/" => *prefix = format!("{}/", self.0).into(),
                 _ => self.enter_path(prefix),
             },
-            Read::Multi(reads) => reads.iter_mut().for_each(|read| self.enter_read(read)),
+            Read::Multi(reads) => {
+                for read in reads.iter_mut() {
+                    self.enter_read(read);
+                }
+            }
         }
     }
 
@@ -124,16 +143,26 @@ impl Chroot {
     fn leave_written(&self, written: &mut WriteResult) {
         match written {
             WriteResult::Created { path, .. } => self.leave_path(path),
-            WriteResult::Multi(results) => results.iter_mut().for_each(|result| self.leave_written(result)),
+            WriteResult::Multi(results) => {
+                for result in results.iter_mut() {
+                    self.leave_written(result);
+                }
+            }
             _ => {}
         }
     }
 
     fn leave_found(&self, found: &mut ReadResult) {
         match found {
-            ReadResult::Ephemerals(paths) => paths.iter_mut().for_each(|path| self.leave_path(path)),
+            ReadResult::Ephemerals(paths) => {
+                for path in paths.iter_mut() {
+                    self.leave_path(path);
+                }
+            }
             ReadResult::Multi(results) => {
-                results.iter_mut().flatten().for_each(|result| self.leave_found(result));
+                for result in results.iter_mut().flatten() {
+                    self.leave_found(result);
+                }
             }
             _ => {}
         }

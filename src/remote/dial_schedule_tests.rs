@@ -132,7 +132,9 @@ fn every_address_of_every_name_is_dialled_before_any_is_dialled_again() {
 #[test]
 fn seeds_spread_the_first_dials_over_all_addresses() {
     let mut callers = Vec::from_iter((0..50).map(|seed| Caller::with_seed(seed, &["one", "two"])));
-    callers.iter_mut().for_each(|caller| caller.run_until(0));
+    for caller in callers.iter_mut() {
+        caller.run_until(0);
+    }
     assert_eq!(BTreeSet::from_iter(callers.iter().flat_map(Caller::targets)).len(), 6);
 }
 

@@ -38,7 +38,9 @@ pub(super) fn indispensable<'a>(requests: impl Iterator<Item = (u64, &'a Footpri
         if keeps_the_rest {
             tags.insert(tag);
         } else if *access == Access::Write {
-            parts.iter().for_each(|part| changed.add(part));
+            for part in parts.iter() {
+                changed.add(part);
+            }
         } else if parts.iter().any(|part| changed.overlaps(part)) {
             tags.insert(tag);
             keeps_the_rest = *access == Access::Read;

@@ -144,7 +144,9 @@ impl RemoteClients {
                 Some(Ok(accepted)) => accepted,
                 Some(Err(error)) => {
                     tracing::warn!(%error, "failed to accept a client connection; retrying");
-                    pending.drain(..).for_each(|client: Pending| client.task.abort());
+                    for Pending { task, .. } in pending.drain(..) {
+                        task.abort();
+                    }
                     sleep(ACCEPT_PAUSE).await;
                     continue;
                 }

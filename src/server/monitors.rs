@@ -14,22 +14,32 @@ pub(super) fn combine(mut monitors: Vec<Arc<dyn Monitor>>) -> Option<Arc<dyn Mon
 
 impl Monitor for Monitors {
     fn attach(&self, node: NodeConnector) {
-        self.0.iter().for_each(|monitor| monitor.attach(node.clone()));
+        for monitor in self.0.iter() {
+            monitor.attach(node.clone());
+        }
     }
 
     fn input(&self, now: Now, input: &Input) {
-        self.0.iter().for_each(|monitor| monitor.input(now, input));
+        for monitor in self.0.iter() {
+            monitor.input(now, input);
+        }
     }
 
     fn output(&self, now: Now, output: &Output) {
-        self.0.iter().for_each(|monitor| monitor.output(now, output));
+        for monitor in self.0.iter() {
+            monitor.output(now, output);
+        }
     }
 
     fn worked(&self, work: u64) {
-        self.0.iter().for_each(|monitor| monitor.worked(work));
+        for monitor in self.0.iter() {
+            monitor.worked(work);
+        }
     }
 
     fn turn(&self, now: Now, status: &Status) {
-        self.0.iter().for_each(|monitor| monitor.turn(now, status));
+        for monitor in self.0.iter() {
+            monitor.turn(now, status);
+        }
     }
 }

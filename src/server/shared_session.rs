@@ -89,7 +89,9 @@ impl Wake for Tasks {
         self.is_due.store(true, Ordering::SeqCst);
         // A wake can drop a task too, so the lock must be free by then.
         let wakers: Vec<_> = self.wakers.lock().iter_mut().filter_map(|(_, waker)| waker.take()).collect();
-        wakers.into_iter().for_each(Waker::wake);
+        for waker in wakers {
+            waker.wake();
+        }
     }
 }
 

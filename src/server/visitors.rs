@@ -91,7 +91,7 @@ impl Visitors {
         let ask_all = move |members: &Ensemble| {
             let ask_one = |(server, _)| {
                 let address = address_of(server, members, list.as_ref());
-                let endpoint = endpoint.upgrade().filter(|_| server != own);
+                let endpoint = if server != own { endpoint.upgrade() } else { None };
                 async move {
                     let report = async { work_of(&*endpoint?, server, &address).await }.await;
                     MemberWork { server, address, report }

@@ -224,7 +224,9 @@ proptest! {
                 if gap <= GUARD {
                     excused = excused.saturating_sub(gap);
                 } else if excused <= MAX_EXCUSED {
-                    model.iter_mut().for_each(|(deadline, ..)| *deadline += gap);
+                    for (deadline, ..) in &mut model {
+                        *deadline += gap;
+                    }
                     excused = (excused + gap).min(2 * MAX_EXCUSED);
                 }
                 latest = Some(now);

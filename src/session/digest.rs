@@ -75,7 +75,9 @@ fn put_result(out: &mut Vec<u8>, result: &WriteResult) {
         WriteResult::Multi(results) => {
             out.push(7);
             put_u64(out, results.len() as u64);
-            results.iter().for_each(|result| put_result(out, result));
+            for result in results.iter() {
+                put_result(out, result);
+            }
         }
         WriteResult::Replied(reply) => {
             out.push(8);

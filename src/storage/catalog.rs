@@ -109,7 +109,9 @@ impl Catalog {
         batch.ops.iter().try_for_each(|op| outline.apply(op)).map_err(StorageError::Refused)?;
         Ok(self.edit(|catalog, edits| {
             catalog.outline = outline;
-            batch.ops.into_iter().for_each(|op| catalog.apply(op, edits));
+            for op in batch.ops {
+                catalog.apply(op, edits);
+            }
         }))
     }
 

@@ -89,7 +89,7 @@ impl Outline {
     /// Adds the entries from `first` to `last`, which have the same epoch. Returns `false`, and changes nothing, if they cannot follow.
     pub(crate) fn push_range(&mut self, first: EntryId, last: Zxid) -> bool {
         let follows = first.zxid.epoch() == last.epoch() && first.zxid <= last && self.push(first).is_ok();
-        if let Some(run) = self.runs.last_mut().filter(|_| follows) {
+        if follows && let Some(run) = self.runs.last_mut() {
             run.last = last;
         }
         follows

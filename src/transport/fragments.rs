@@ -102,8 +102,9 @@ impl<T: Transport> Transport for Fragmenting<T> {
         }
         // The fragments of a long frame would overflow a queue for urgent frames, and hold up the heartbeats.
         let lane = if frame.len() > MAX_URGENT_LEN { Lane::Bulk } else { lane };
-        split(&frame, lane, self.max_len.min(MAX_BODY_LEN))
-            .for_each(|fragment| self.inner.send(to, lane, fragment));
+        for fragment in split(&frame, lane, self.max_len.min(MAX_BODY_LEN)) {
+            self.inner.send(to, lane, fragment);
+        }
     }
 
     async fn recv(&self) -> Option<(ServerId, Bytes)> {
@@ -321,8 +322,9 @@ mod tests {
         let mut incomplete = Incomplete::default();
         for (senders, len) in [(2 * MAX_KEPT_FRAMES, MIN_LEN), (20, 8 << 20)] {
             let first = split(&vec![0; len].into(), Lane::Bulk, len).next().unwrap();
-            (0..senders as u64)
-                .for_each(|from| assert_eq!(incomplete.add(ServerId::new(from), &first), None));
+            for from in 0..senders as u64 {
+                assert_eq!(incomplete.add(ServerId::new(from), &first), None);
+            }
             assert!(incomplete.0.len() <= MAX_KEPT_FRAMES && incomplete.kept_len() <= MAX_KEPT_LEN);
         }
     }

@@ -83,7 +83,9 @@ impl Children {
         let mut entries: Vec<_> = self.take_slots().iter().collect();
         // The stable sort is faster here, because most entries are in order.
         entries.sort();
-        entries.iter().for_each(|(ordinal, id)| self.push(*ordinal, *id));
+        for (ordinal, id) in entries.iter() {
+            self.push(*ordinal, *id);
+        }
         entries.is_sorted_by(|a, b| a.0 < b.0)
     }
 
@@ -108,7 +110,9 @@ impl Children {
             self.front += self.slots.iter().skip(at).take_while(|id| **id == NodeId::NONE).count();
         }
         if self.slots.len() > SMALL && self.len < self.slots.len() / 2 {
-            self.take_slots().iter().for_each(|(ordinal, id)| self.push(ordinal, id));
+            for (ordinal, id) in self.take_slots().iter() {
+                self.push(ordinal, id);
+            }
         }
     }
 
@@ -134,7 +138,9 @@ impl Children {
         }
         Some(self.listing.get_or_init(|| {
             let mut listing = Box::<Listing>::default();
-            self.iter().for_each(|(ordinal, id)| listing.push(ordinal, name_of(id)));
+            for (ordinal, id) in self.iter() {
+                listing.push(ordinal, name_of(id));
+            }
             listing
         }))
     }
@@ -256,7 +262,9 @@ mod tests {
     fn listing_is_made_by_the_first_read_and_then_kept_up_to_date() {
         let names: Vec<_> = (0..1_002).map(|number| format!("n{number}")).collect();
         let mut children = Children::default();
-        (0..1_001).for_each(|at| children.add(at as u64, NodeId(at as u32), names[at].as_bytes()));
+        for (at, name) in names[..1_001].iter().enumerate() {
+            children.add(at as u64, NodeId(at as u32), name.as_bytes());
+        }
         assert!(!children.needs_listing() && children.listing.get().is_none());
         children.listing(|id| names[id.0 as usize].as_bytes());
 

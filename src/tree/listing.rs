@@ -70,7 +70,9 @@ mod tests {
     fn names_stay_in_creation_order_after_removals() {
         let mut listing = Listing::default();
         let mut expected: Vec<(u64, String)> = (0..2_000).map(|n| (n, format!("n{n}"))).collect();
-        expected.iter().for_each(|(ordinal, name)| listing.push(*ordinal, name.as_bytes()));
+        for (ordinal, name) in expected.iter() {
+            listing.push(*ordinal, name.as_bytes());
+        }
         let before = listing.names(expected.len());
         let goes = |ordinal: u64| ordinal % 7 != 3 || (500..900).contains(&ordinal);
         for (ordinal, name) in expected.iter().filter(|(ordinal, _)| goes(*ordinal)) {

@@ -233,7 +233,7 @@ impl Node {
             return Some(long);
         }
         let end = self.bytes().len() - if self.has(IS_REVISED) { Revision::LEN } else { 0 };
-        self.bytes().get(self.name_len()..end).filter(|_| self.has(HAS_DATA))
+        if self.has(HAS_DATA) { self.bytes().get(self.name_len()..end) } else { None }
     }
 
     pub(super) fn data_len(&self) -> usize {

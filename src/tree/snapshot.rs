@@ -70,7 +70,9 @@ impl Tree {
                 let id = NodeId(snapshot.next);
                 let is_needed = snapshot.skip(id);
                 snapshot.next += 1;
-                if let Some(node) = self.slab.peek(id).filter(|_| is_needed) {
+                if let Some(node) = self.slab.peek(id)
+                    && is_needed
+                {
                     // Nodes below `/zookeeper/quota` are not in the digest, so check their names against the name index.
                     snapshot.hashes_match &= !node.below_quota
                         || self.names.find(&self.slab, node.parent, node.name()) == Some(id);

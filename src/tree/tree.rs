@@ -124,7 +124,7 @@ impl Tree {
             last = Some(id.0);
             page.push(path);
         }
-        (page, last.filter(|_| rest.next().is_some()))
+        (page, if rest.next().is_some() { last } else { None })
     }
 
     /// Returns the paths of a session's ephemerals, sorted.

@@ -87,7 +87,9 @@ impl AclIndex {
         let hash = hash(identity);
         let hasher = &self.hasher;
         let (word, bit) = self.filter_position(hash);
-        self.filter.get_mut(word).into_iter().for_each(|word| *word |= bit);
+        if let Some(word) = self.filter.get_mut(word) {
+            *word |= bit;
+        }
         let is_same = |known: &IndexedIdentity| known.hash == hash && known.identity == *identity;
         self.exact
             .entry(hasher.hash_one(hash), is_same, |known| hasher.hash_one(known.hash))

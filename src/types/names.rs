@@ -117,7 +117,9 @@ impl Eq for ChildNames {}
 impl Hash for ChildNames {
     fn hash<H: Hasher>(&self, state: &mut H) {
         self.count.hash(state);
-        self.iter().for_each(|name| name.hash(state));
+        for name in self.iter() {
+            name.hash(state);
+        }
     }
 }
 

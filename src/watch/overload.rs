@@ -44,7 +44,9 @@ impl EventLimiter {
         if let Some(((kind, _, path), times)) = self.uncounted.pop_first() {
             let visited = watches.table(kind).count(path.as_str());
             let clients = watches.table(kind).get(path.as_str()).into_iter().flatten();
-            clients.for_each(|client| *self.events.entry(client).or_default() += times);
+            for client in clients {
+                *self.events.entry(client).or_default() += times;
+            }
             self.counted.push((kind, path));
             if self.uncounted.is_empty() {
                 self.choose_busiest(watches);
@@ -53,7 +55,10 @@ impl EventLimiter {
         }
         // Remove the triggered watches of the busiest clients now, so that `fire` does not visit them. The other watches
         // of these clients are cleaned up later.
-        let (kind, path) = self.counted.pop().filter(|_| !self.busiest.is_empty())?;
+        let (kind, path) = self.counted.pop()?;
+        if self.busiest.is_empty() {
+            return None;
+        }
         let visited = watches.table(kind).count(path.as_str());
         watches.table_mut(kind).retain(path.as_str(), |client| !self.is_busiest.contains(&client));
         Some(visited)
@@ -61,7 +66,9 @@ impl EventLimiter {
 
     /// Forgets the busiest clients and returns them. All paths must have been visited.
     pub(crate) fn finish(self, watches: &mut Watches) -> Vec<ClientId> {
-        self.busiest.iter().for_each(|client| watches.forget_client_lazily(*client));
+        for client in self.busiest.iter() {
+            watches.forget_client_lazily(*client);
+        }
         self.busiest
     }
 
@@ -160,7 +167,9 @@ impl Watches {
             if matches!(kind, ChangeKind::Deleted { .. }) {
                 visit(WatchKind::Child, path.as_str());
             }
-            if let Some(parent) = path.parent_str().filter(|_| !matches!(kind, ChangeKind::DataChanged)) {
+            if let Some(parent) = path.parent_str()
+                && !matches!(kind, ChangeKind::DataChanged)
+            {
                 visit(WatchKind::Child, parent);
                 visit(WatchKind::Persistent, parent);
             }
@@ -182,8 +191,12 @@ mod tests {
     #[test]
     fn clients_with_the_most_events_are_forgotten_and_among_equals_the_newest() {
         let mut watches = Watches::new();
-        (2..=5).for_each(|client| register(&mut watches, ClientId::new(client), "/", Watch::Recursive));
-        (0..10).for_each(|number| register(&mut watches, ANN, &format!("/a/{number}"), Watch::Data));
+        for client in 2..=5 {
+            register(&mut watches, ClientId::new(client), "/", Watch::Recursive);
+        }
+        for number in 0..10 {
+            register(&mut watches, ANN, &format!("/a/{number}"), Watch::Data);
+        }
         assert_eq!(watches.limit_events(&creations(20), 90, None), []);
         assert_eq!(
             watches.limit_events(&creations(20), 69, Some(ClientId::new(4))),
@@ -195,21 +208,27 @@ mod tests {
     #[test]
     fn small_transaction_reaches_any_number_of_watchers() {
         let mut watches = Watches::new();
-        (1..=100).for_each(|client| register(&mut watches, ClientId::new(client), "/a", Watch::Persistent));
+        for client in 1..=100 {
+            register(&mut watches, ClientId::new(client), "/a", Watch::Persistent);
+        }
         assert_eq!(watches.limit_events(&creations(FEW_EVENTS), 10, None), []);
     }
 
     #[test]
     fn watches_on_all_ancestors_count_for_a_single_change() {
         let mut watches = Watches::new();
-        (1..=20).for_each(|depth| register(&mut watches, ANN, &"/a".repeat(depth), Watch::Recursive));
+        for depth in 1..=20 {
+            register(&mut watches, ANN, &"/a".repeat(depth), Watch::Recursive);
+        }
         assert_eq!(watches.limit_events(&[data_set(1, &"/a".repeat(20))], 19, None), [ANN]);
     }
 
     #[test]
     fn remaining_watches_of_a_disconnected_client_harm_no_other() {
         let mut watches = Watches::new();
-        (0..1_500).for_each(|number| register(&mut watches, BOB, &format!("/a/{number}"), Watch::Data));
+        for number in 0..1_500 {
+            register(&mut watches, BOB, &format!("/a/{number}"), Watch::Data);
+        }
         register(&mut watches, ANN, "/", Watch::Recursive);
         watches.forget_client(BOB);
         assert_eq!(watches.limit_events(&creations(1_500), 1_500, None), [BOB]);

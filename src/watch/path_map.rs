@@ -83,7 +83,9 @@ mod tests {
     fn tables_stay_small_and_shrink_when_paths_are_removed() {
         let mut map = PathMap::default();
         let path = |number: u32| ZnodePath::parse(format!("/{number}")).unwrap();
-        (0..50_000).for_each(|number| map.insert(path(number), number));
+        for number in 0..50_000 {
+            map.insert(path(number), number);
+        }
         assert!(map.shards.iter().all(|table| table.len() < 10_000));
         assert!((0..50_000).all(|number| map.remove(path(number).as_str()) == Some(number)));
         assert!(map.shards.iter().map(HashTable::capacity).sum::<usize>() < 10_000);

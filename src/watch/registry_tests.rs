@@ -226,7 +226,9 @@ fn remove_affects_only_the_selected_watches() {
         }
     }
     let mut watches = Watches::new();
-    kinds.iter().for_each(|(watch, _)| register(&mut watches, ANN, "/a", *watch));
+    for (watch, _) in kinds.iter() {
+        register(&mut watches, ANN, "/a", *watch);
+    }
     assert!(watches.remove(ANN, "/a", Any));
     assert_eq!(watches.count(), 0);
     assert_eq!(lines(&fire(&mut watches, &[deleted(1, "/a")])), NOTHING);

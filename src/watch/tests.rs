@@ -97,8 +97,10 @@ impl Model {
         let mut events = Vec::new();
         for change in changes {
             let mut notify = |who: &BTreeSet<ClientId>, kind, path: &ZnodePath, acl: &Acl| {
-                for client in who.iter().filter(|_| permits(acl)) {
-                    events.push((*client, WatchEvent { zxid: change.zxid, kind, path: path.clone() }));
+                if permits(acl) {
+                    for client in who.iter() {
+                        events.push((*client, WatchEvent { zxid: change.zxid, kind, path: path.clone() }));
+                    }
                 }
             };
             let kind = match change.kind {

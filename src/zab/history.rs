@@ -195,7 +195,10 @@ impl History {
 
     /// Removes all entries after `to`. Does nothing if the history [may not be truncated](Self::may_truncate) there.
     pub(super) fn truncate(&mut self, to: Zxid) {
-        let Some(keep) = self.offset(to).filter(|_| to >= self.committed) else { return };
+        if to < self.committed {
+            return;
+        }
+        let Some(keep) = self.offset(to) else { return };
         self.size -= self.window.iter().skip(keep).map(entry_size).sum::<usize>();
         self.window.truncate(keep);
         self.tip = to;

@@ -105,7 +105,9 @@ impl Visit<'_> for Names {
     }
 
     fn visit_field(&mut self, field: &syn::Field) {
-        field.ident.iter().for_each(|name| self.declare(&field.vis, name, Kind::Field));
+        if let Some(name) = &field.ident {
+            self.declare(&field.vis, name, Kind::Field);
+        }
         visit::visit_field(self, field);
     }
 

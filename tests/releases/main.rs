@@ -101,8 +101,12 @@ impl Servers {
 
     /// Stops all servers, and asserts that none has failed.
     fn stop(&mut self) {
-        self.running.iter().for_each(|(node, _)| node.shutdown());
-        self.running.drain(..).for_each(|(_, end)| block_on(end).unwrap());
+        for (node, _) in self.running.iter() {
+            node.shutdown();
+        }
+        for (_, end) in self.running.drain(..) {
+            block_on(end).unwrap();
+        }
     }
 }
 

@@ -83,7 +83,9 @@ async fn write(out: &Path) {
     let lose_the_quorum = async |holder: Client| {
         let guard = Lock::new(&holder, "/lock")?.acquire().await?;
         await_logs(&servers).await;
-        others.iter().for_each(|server| server.node().shutdown());
+        for server in others.iter() {
+            server.node().shutdown();
+        }
         first.node().until(|status| !status.serving).await.unwrap();
         Ok::<_, RecipeError>(guard)
     };

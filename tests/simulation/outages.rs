@@ -65,7 +65,9 @@ impl Scene {
     }
 
     fn on_links_of_leader(&self, fault: impl Fn(quorate::ServerId, quorate::ServerId) -> Fault) {
-        self.others.iter().for_each(|other| self.world.apply(fault(self.leader.id(), other.id())));
+        for other in self.others.iter() {
+            self.world.apply(fault(self.leader.id(), other.id()));
+        }
     }
 
     /// Checks that no link is bad. The leader would report one within these ten seconds, or give way.
@@ -128,7 +130,9 @@ fn candidate_whose_bulk_frames_are_lost_makes_one_bid() {
         for other in &servers[..2] {
             scene.world.apply(Fault::Impair(servers[2].id(), other.id(), Impairment::LosesBulk));
         }
-        servers.iter().for_each(SimServer::bounce);
+        for server in servers.iter() {
+            server.bounce();
+        }
     });
 }
 
@@ -169,9 +173,13 @@ fn dead_or_hung_successor_costs_about_a_tick() {
 fn sessions_outlast_a_blackout() {
     for config in [embedded(3), stock(3)] {
         assert_pause("all links break for 15 s", &config, ms(19_000), async |scene| {
-            scene.world.servers().iter().for_each(SimServer::isolate);
+            for server in scene.world.servers().iter() {
+                server.isolate();
+            }
             scene.world.sleep(ms(15_000)).await;
-            scene.world.servers().iter().for_each(SimServer::rejoin);
+            for server in scene.world.servers().iter() {
+                server.rejoin();
+            }
         });
     }
 }
@@ -411,7 +419,9 @@ fn problem_of_a_lost_quorum_ends_when_a_long_synchronisation_begins() {
 #[test]
 fn lasting_loss_of_the_quorum_is_a_problem() {
     Scene::run(1, &embedded(3), async |scene| {
-        scene.others.iter().for_each(SimServer::crash);
+        for server in scene.others.iter() {
+            server.crash();
+        }
         scene.world.sleep(ms(5_000)).await;
         assert_eq!(scene.problems().await, []);
         scene.world.sleep(ms(10_000)).await;
@@ -420,7 +430,9 @@ fn lasting_loss_of_the_quorum_is_a_problem() {
             problems,
             ["the server does not serve: there is no leader; no answer from: server 1, server 2"]
         );
-        scene.others.iter().for_each(SimServer::restart);
+        for server in scene.others.iter() {
+            server.restart();
+        }
         scene.assert_sound(2).await;
     });
 }

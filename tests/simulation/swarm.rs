@@ -340,10 +340,14 @@ fn emptied_majority_founds_nothing_while_a_server_loads_its_data() {
             world.sleep(Duration::from_secs(30)).await;
             let [loading, emptied @ ..] = [1, 2, 3].map(|number| world.server(number));
             loading.crash();
-            emptied.iter().for_each(|server| world.apply(Fault::Format(server.id())));
+            for server in emptied.iter() {
+                world.apply(Fault::Format(server.id()));
+            }
             loading.restart();
             world.sleep(head_start).await;
-            emptied.iter().for_each(SimServer::restart);
+            for server in emptied.iter() {
+                server.restart();
+            }
             world.sleep(Duration::from_secs(2)).await;
             assert!(loading.is_running() && loading.status().is_none(), "seed {seed}: the loading has ended");
             for server in emptied {
@@ -367,12 +371,18 @@ fn epoch_that_only_restored_directories_knew_is_led_again() {
         let first = world.leader().await;
         let others: Vec<_> = world.servers().into_iter().filter(|server| server.id() != first.id()).collect();
         world.sleep(second).await;
-        others.iter().for_each(|server| world.apply(Fault::CopyDirectory(server.id())));
+        for server in others.iter() {
+            world.apply(Fault::CopyDirectory(server.id()));
+        }
         first.crash();
         world.sleep(5 * second).await;
         let forgotten = world.leader().await.status().unwrap();
-        others.iter().for_each(|server| world.apply(Fault::RestoreDirectory(server.id())));
-        world.servers().iter().for_each(SimServer::restart);
+        for server in others.iter() {
+            world.apply(Fault::RestoreDirectory(server.id()));
+        }
+        for server in world.servers().iter() {
+            server.restart();
+        }
         world.sleep(5 * second).await;
         let repeated = world.leader().await.status().unwrap();
         assert_eq!((repeated.server, repeated.epoch), (first.id(), forgotten.epoch));

@@ -218,7 +218,9 @@ async fn rollouts_under_load_lose_no_command_and_stop_no_server() {
     }
     let (place, mut answered) = (Place::new("processes", 3), Answered::new());
     let mut processes: Vec<_> = (1..=3).map(|id| Process::start(&place, RELEASES[0], id)).collect();
-    processes.iter_mut().for_each(|process| process.read(&mut answered, COMMANDS));
+    for process in processes.iter_mut() {
+        process.read(&mut answered, COMMANDS);
+    }
     for release in &RELEASES[1..] {
         for id in 1..=3 {
             processes.remove(0).stop(&mut answered);
@@ -226,7 +228,9 @@ async fn rollouts_under_load_lose_no_command_and_stop_no_server() {
             processes[2].read(&mut answered, COMMANDS);
         }
     }
-    processes.into_iter().for_each(|process| process.stop(&mut answered));
+    for process in processes {
+        process.stop(&mut answered);
+    }
 
     let start = async |id| place.builder(id).machine::<Values<WithField, 4>>("m").start().await.unwrap();
     for server in join_all([1, 2, 3].map(start)).await.iter() {

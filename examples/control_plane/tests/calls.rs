@@ -11,7 +11,7 @@ use quorate::{SessionId, WallTime, Zxid};
 use quorate_control_plane::plane_client::PlaneClient;
 use quorate_control_plane::store::{KEPT, Query, Store};
 use quorate_control_plane::{Cursor, Deployment, Page};
-use quorate_sim::{Host, World, WorldConfig, simulate_with};
+use quorate_sim::{World, WorldConfig, simulate_with};
 use tokio::time::{sleep, timeout};
 use tonic::Code;
 use tonic::transport::Channel;
@@ -123,7 +123,9 @@ fn watcher_of_a_partitioned_replica_is_sent_elsewhere() {
         let (channel, connections) = counting_channel();
         let mut plane = PlaneClient::new(channel);
         let mut changes = plane.watch(Cursor::default()).await?.into_inner();
-        others.iter().for_each(|other| own.partition(other));
+        for other in others.iter() {
+            own.partition(other);
+        }
         // This write may still be executed, so its status must not invite a retry.
         assert_eq!(plane.put(web("one")).await.unwrap_err().code(), Code::DeadlineExceeded);
         assert_eq!(
@@ -160,10 +162,14 @@ fn failover_refuses_no_connection_and_changes_no_health() {
         let mut statuses =
             HealthClient::new(channel(HOSTS[0], || ())).watch(request.clone()).await?.into_inner();
         assert_eq!(statuses.message().await?.unwrap().status(), ServingStatus::Serving);
-        others.iter().for_each(Host::pause);
+        for host in others.iter() {
+            host.pause();
+        }
         for step in 0..60 {
             if step == 30 {
-                others.iter().for_each(Host::resume);
+                for host in others.iter() {
+                    host.resume();
+                }
             }
             HealthClient::new(channel(HOSTS[0], || ())).check(request.clone()).await?;
             sleep(seconds(1) / 10).await;
@@ -245,7 +251,9 @@ fn new_controller_applies_the_deployments_of_every_page() {
         };
         assert_eq!(on_host(&world, filling).await.unwrap(), [100, 1]);
 
-        hosts.iter().for_each(Host::restart);
+        for host in hosts.iter() {
+            host.restart();
+        }
         world.sleep(seconds(1)).await;
         cluster.lock().running.clear();
         within_a_minute(&world, || cluster.lock().running.len() == 101).await;

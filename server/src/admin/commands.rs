@@ -189,10 +189,9 @@ fn fields(admin: &Admin, facts: &Facts, name: &str) -> Map<String, Value> {
         "watches_by_path" => {
             let mut by_path: BTreeMap<&str, Vec<i64>> = BTreeMap::new();
             for report in &facts.inspection.watches {
-                report
-                    .paths
-                    .iter()
-                    .for_each(|path| by_path.entry(path.as_str()).or_default().push(session(report.session)));
+                for path in report.paths.iter() {
+                    by_path.entry(path.as_str()).or_default().push(session(report.session));
+                }
             }
             json!({ "path_to_session_ids": by_path })
         }

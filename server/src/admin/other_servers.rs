@@ -51,7 +51,8 @@ impl OtherServers {
                     let own = client.host.as_ref().filter(|host| *host != "0.0.0.0" && *host != "::");
                     HostPort { host: own.unwrap_or(host).clone(), port: client.port }
                 }
-                None => HostPort { host: host.clone(), port: self.port.filter(|_| has_own_host(host))? },
+                None if has_own_host(host) => HostPort { host: host.clone(), port: self.port? },
+                None => return None,
             };
             Some((*server, client))
         });

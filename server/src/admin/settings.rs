@@ -48,8 +48,8 @@ pub(crate) fn lines(settings: &ServerSettings, plan: &ServerPlan) -> Vec<(String
         ("maxSessionTimeout", settings.timing.session_max.as_millis().to_string()),
         ("serverId", plan.server().to_string()),
     ]);
-    if let Some(own) =
-        settings.ensemble.servers.get(&plan.server().number()).filter(|_| !settings.ensemble.standalone)
+    if !settings.ensemble.standalone
+        && let Some(own) = settings.ensemble.servers.get(&plan.server().number())
     {
         lines.extend([
             ("initLimit", settings.timing.init_limit.to_string()),

@@ -75,7 +75,9 @@ fn save(options: &BackupOptions) -> Result<BackupFacts, Box<dyn Error>> {
         match response.read(&mut piece)? {
             0 => {
                 let (facts, kept) = file.finish()?;
-                kept.iter().for_each(|kept| bar.suspend(|| report_kept(kept)));
+                if let Some(kept) = &kept {
+                    bar.suspend(|| report_kept(kept));
+                }
                 return Ok(facts);
             }
             len => file.write(piece.get(..len).unwrap_or_default())?,

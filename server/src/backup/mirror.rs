@@ -325,13 +325,21 @@ mod tests {
     fn writes_may_be_missing_after_a_gap_until_the_leader_has_sent_new_packets() {
         let second = |number: u64| Time::from_millis(number * 1_000);
         let mut gaps = Gaps::default();
-        (1..20).for_each(|number| gaps.record_packet(second(number)));
+        for number in 1..20 {
+            gaps.record_packet(second(number));
+        }
         assert!(!gaps.may_have_missed_writes());
-        (0..100).for_each(|_| gaps.record_packet(second(60)));
+        for _ in 0..100 {
+            gaps.record_packet(second(60));
+        }
         assert!(gaps.may_have_missed_writes());
-        (61..70).for_each(|number| gaps.record_packet(second(number)));
+        for number in 61..70 {
+            gaps.record_packet(second(number));
+        }
         assert!(!gaps.may_have_missed_writes());
-        (100..120).for_each(|number| gaps.record_search(second(number)));
+        for number in 100..120 {
+            gaps.record_search(second(number));
+        }
         assert!(gaps.may_have_missed_writes());
     }
 

@@ -26,7 +26,9 @@ pub(crate) async fn rescue(options: &RescueOptions) -> ExitCode {
             return ExitCode::FAILURE;
         }
     };
-    kept.iter().for_each(|kept| report_kept(kept));
+    if let Some(kept) = &kept {
+        report_kept(kept);
+    }
     let file = options.file.display();
     let zxid = facts.zxid.as_u64();
     outln!("{file}: saved everything up to zxid {zxid:#x}, in epoch {}.", facts.epoch);

@@ -84,7 +84,9 @@ impl Report {
         match &result {
             Ok(_) => {}
             Err(RunError::InvalidConfig(invalid)) => {
-                invalid.0.iter().for_each(|problem| self.problem(problem))
+                for problem in invalid.0.iter() {
+                    self.problem(problem);
+                }
             }
             Err(error) => self.problem(error),
         }
@@ -93,23 +95,35 @@ impl Report {
 
     fn check_sources(&mut self, file: &Path, settings: &ServerSettings) {
         self.has_read(file);
-        settings.ensemble.dynamic_file.iter().for_each(|file| self.has_read(file));
+        if let Some(file) = &settings.ensemble.dynamic_file {
+            self.has_read(file);
+        }
         let java = setup::java_flags(file);
-        java.read.iter().for_each(|source| self.has_read(source.as_ref()));
+        for source in java.read.iter() {
+            self.has_read(source.as_ref());
+        }
         self.lines.extend(java.unread.iter().map(|source| format!("not read: {source}")));
         self.lines.push("not read: the unit or command line that starts ZooKeeper; if it has -D flags, pass them in JVMFLAGS".to_owned());
     }
 
     async fn check_all(&mut self, Parsed { mut settings, problems, warnings }: Parsed) {
-        problems.iter().for_each(|problem| self.problem(problem));
-        warnings.iter().for_each(|warning| self.note(warning));
+        for problem in problems.iter() {
+            self.problem(problem);
+        }
+        for warning in warnings.iter() {
+            self.note(warning);
+        }
         self.check_timing(&settings);
         self.check(java_flags::check(&settings));
         let logins = login::read(&settings.login, |text| self.note(text));
         let logins = self.check(logins);
         if let Some(logins) = &logins {
-            settings.login.jaas.iter().for_each(|(file, _)| self.has_read(file));
-            logins.keytab.iter().for_each(|keytab| self.has_read(&keytab.file));
+            if let Some((file, _)) = &settings.login.jaas {
+                self.has_read(file);
+            }
+            if let Some(keytab) = &logins.keytab {
+                self.has_read(&keytab.file);
+            }
         }
         if let Some(backups) = settings.backups.as_ref().filter(|backups| !backups.dir.is_dir()) {
             self.problem(format!(
@@ -117,7 +131,9 @@ impl Report {
                 backups.dir.display()
             ));
         }
-        unmarked_authorities(&settings).iter().for_each(|text| self.note(text));
+        for text in &unmarked_authorities(&settings) {
+            self.note(text);
+        }
         let mut hosts = Vec::new();
         if let Some(tls) = &settings.tls.clients {
             hosts = self.check_port(tls).await;
@@ -130,11 +146,13 @@ impl Report {
             return self.check_ports(&settings);
         }
         if let Some(Setup { plan, .. }) = self.check(Setup::new(settings.clone(), Vec::new())) {
-            plan.warnings.iter().for_each(|warning| self.note(warning));
-            Some(settings.data_dir.join("myid"))
-                .filter(|file| file.exists())
-                .iter()
-                .for_each(|file| self.has_read(file));
+            for warning in plan.warnings.iter() {
+                self.note(warning);
+            }
+            let myid = settings.data_dir.join("myid");
+            if myid.exists() {
+                self.has_read(&myid);
+            }
             if let Some(peers) = &plan.peers
                 && let Some(warning) = check_own_name(peers).await
             {
@@ -204,8 +222,12 @@ impl Report {
             return Vec::new();
         }
         let trial = trial::run(&pem, tls).await;
-        trial.problems.iter().for_each(|text| self.problem(text));
-        trial.notes.iter().for_each(|text| self.note(text));
+        for text in trial.problems.iter() {
+            self.problem(text);
+        }
+        for text in trial.notes.iter() {
+            self.note(text);
+        }
         trial.hosts
     }
 
@@ -230,7 +252,9 @@ impl Report {
             return None;
         };
         for Store { file, password_file, .. } in [&stores.own].into_iter().chain(&stores.trusted) {
-            [file].into_iter().chain(password_file).chain(&stores.key).for_each(|file| self.has_read(file));
+            for file in [file].into_iter().chain(password_file).chain(&stores.key) {
+                self.has_read(file);
+            }
         }
         let now = Timestamp::now().as_second();
         let file = stores.own.file.display();
@@ -252,15 +276,15 @@ impl Report {
     fn check_data(&mut self, settings: &ServerSettings) {
         let read = import::read_directory(&settings.data_dir, settings.data_log_dir.as_deref(), false, false);
         let Some((imported, findings)) = self.check(read) else { return };
-        settings
-            .data_log_dir
-            .iter()
-            .chain([&settings.data_dir])
-            .for_each(|dir| self.has_read(&dir.join("version-2")));
+        for dir in settings.data_log_dir.iter().chain([&settings.data_dir]) {
+            self.has_read(&dir.join("version-2"));
+        }
         self.note(format!(
             "ZooKeeper's data has {} nodes and {} sessions, and can be imported",
             imported.nodes, imported.sessions
         ));
-        import::advice(&findings, settings).iter().for_each(|text| self.note(text));
+        for text in import::advice(&findings, settings).iter() {
+            self.note(text);
+        }
     }
 }

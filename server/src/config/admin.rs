@@ -49,7 +49,9 @@ pub(super) fn parse(settings: &mut Settings, algorithm: DigestAlgorithm) -> Admi
         settings.problem(Problem::at(entry, "there is no certificate for the admin server", fix));
     }
     let has_authorities = stores.as_ref().is_some_and(|stores| stores.trusted.is_some());
-    if let Some(entry) = needs_certificate.as_ref().filter(|_| !forces_https || !has_authorities) {
+    if (!forces_https || !has_authorities)
+        && let Some(entry) = needs_certificate.as_ref()
+    {
         let fix = "write admin.forceHttps=true, and ssl.quorum.trustStore.location=/path/ca.pem";
         settings.problem(Problem::at(
             entry,

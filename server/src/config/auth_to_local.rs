@@ -84,12 +84,13 @@ impl Rule {
 
     fn apply(&self, name: &[&str], default_realm: &str) -> Option<String> {
         let Self::Custom { parts, format, filter, substitution } = self else {
-            return name
-                .get(1)
-                .filter(|_| name.first() == Some(&default_realm))
-                .map(|first| (*first).to_owned());
+            let is_local = name.first() == Some(&default_realm);
+            return if is_local { name.get(1).map(|first| (*first).to_owned()) } else { None };
         };
-        let text = fill(format, name).filter(|_| name.len().checked_sub(1) == Some(*parts))?;
+        if name.len().checked_sub(1) != Some(*parts) {
+            return None;
+        }
+        let text = fill(format, name)?;
         if filter.as_ref().is_some_and(|filter| !filter.is_match(&text)) {
             return None;
         }

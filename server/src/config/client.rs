@@ -27,7 +27,10 @@ impl ClientSettings {
             settings.problem(Problem::at(entry, "there are no CA certificates to verify the servers", fix));
         }
         let section = settings.text("zookeeper.sasl.clientconfig").unwrap_or_else(|| "Client".to_owned());
-        let jaas = settings.text(JAAS).filter(|_| settings.flag("zookeeper.sasl.client") != Some(false));
+        let jaas = match settings.text(JAAS) {
+            Some(file) if settings.flag("zookeeper.sasl.client") != Some(false) => Some(file),
+            _ => None,
+        };
         settings.problems()?;
         Ok(Self { trusted: secure.and(trusted), own, jaas: jaas.map(|file| (file.into(), section)) })
     }

@@ -174,8 +174,10 @@ fn set_groups(
     };
     let problem = match ungrouped.with_groups(groups.clone()) {
         Ok(ensemble) => {
-            let members = servers.values_mut().zip(ensemble.members());
-            return members.for_each(|(server, (_, member))| server.group = member.group);
+            for (server, (_, member)) in servers.values_mut().zip(ensemble.members()) {
+                server.group = member.group;
+            }
+            return;
         }
         Err(EnsembleError::Unknown(id)) => Problem::at(
             listing(id),

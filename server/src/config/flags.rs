@@ -64,7 +64,9 @@ const PROTECTING: [&str; 10] = [
 
 /// Adds the properties whose keys the file does not have.
 pub(super) fn add(settings: &mut Settings, java: &JavaFlags) {
-    java.problems.iter().for_each(|problem| settings.problem(problem.clone()));
+    for problem in java.problems.iter() {
+        settings.problem(problem.clone());
+    }
     let file = settings.file().clone();
     let mut chosen = BTreeMap::<&str, Entry>::new();
     for flag in java.flags.iter().rev() {
@@ -109,7 +111,9 @@ pub(super) fn add(settings: &mut Settings, java: &JavaFlags) {
         }
         chosen.entry(key).or_insert(entry);
     }
-    chosen.into_values().for_each(|entry| settings.add(entry));
+    for entry in chosen.into_values() {
+        settings.add(entry);
+    }
 }
 
 /// Returns a warning if a flag has no effect although its author probably expects one, or has an effect that it lacks in ZooKeeper.
@@ -143,7 +147,7 @@ fn surprise(settings: &Settings, flag: &Flag) -> Option<String> {
         return Some(format!("-D{name} has no effect, because it does not have the right prefix; {fix}"));
     }
     // Not a family such as `server.`, because `-Dserver.port` and `-Dzookeeper.server.principal` are for other programs.
-    let key = name.strip_prefix("zookeeper.").unwrap_or(&name);
+    let key = name.trim_prefix("zookeeper.");
     (example(key).is_some() && !settings.has(key))
         .then(|| format!("as in ZooKeeper, `{key}` has an effect only in {file}, and not as a flag"))
 }

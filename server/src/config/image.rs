@@ -77,7 +77,8 @@ pub(crate) fn server_id(
                     "correct ZOO_SERVERS, or write a number",
                 )
             };
-            Some(found.next().filter(|_| found.next().is_none()).ok_or_else(error)?.0.to_string())
+            let (Some((id, _)), None) = (found.next(), found.next()) else { return Err(error()) };
+            Some(id.to_string())
         }
         _ => wanted,
     };

@@ -113,7 +113,9 @@ impl JavaFlags {
             shell.run_if_exists(Path::new("/etc/default/zookeeper"));
         }
         let mut certain = shell.certain_flags(&OTHER_VARIABLES);
-        SCRIPTS.iter().for_each(|name| shell.run_if_exists(&dir.join(name)));
+        for name in SCRIPTS.iter() {
+            shell.run_if_exists(&dir.join(name));
+        }
         certain.extend(shell.certain_flags(&VARIABLES));
         for flag in &certain {
             shell.mentioned.remove(&flag.identity());
@@ -235,8 +237,10 @@ impl Shell<'_> {
                 return self.refuse(place, "quorate does not run scripts, so it cannot evaluate `eval`");
             }
             ("unset", names) => {
-                let names = names.iter().map(|name| script::literal(name));
-                return names.for_each(|name| self.assign(&name, &[], place, command.is_conditional));
+                for name in names {
+                    self.assign(&script::literal(name), &[], place, command.is_conditional);
+                }
+                return;
             }
             _ => {}
         }
@@ -371,7 +375,7 @@ fn is_for_jvm(variable: &str) -> bool {
 fn assignment(word: &[Part], place: &Place) -> Option<(String, Vec<Part>)> {
     let literal = script::literal(word);
     let (written, _) = literal.split_once('=')?;
-    let name = written.strip_suffix('+').unwrap_or(written);
+    let name = written.trim_suffix('+');
     if name.is_empty() || !name.chars().all(|character| character.is_ascii_alphanumeric() || character == '_')
     {
         return None;

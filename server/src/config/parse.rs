@@ -260,7 +260,7 @@ fn peers(settings: &mut Settings, servers: &BTreeMap<u64, EnsembleServer>, stand
         return PeerSecurity::TrustedNetwork;
     }
     let remote = servers.values().find(|server| !server.line.quorum.is_loopback());
-    if let Some(remote) = remote.filter(|_| !standalone) {
+    if !standalone && let Some(remote) = remote {
         let file = Arc::clone(settings.file());
         let error = format!(
             "the servers are on several machines ({}), but nothing configures how they authenticate each other",
@@ -283,9 +283,12 @@ fn tls(settings: &mut Settings, clients: &Clients) -> TlsSettings {
         stores::check_port(settings, entry, for_clients.as_ref());
     }
     TlsSettings {
-        clients: for_clients
-            .filter(|_| clients.secure.is_some() || unified.is_some())
-            .map(|stores| ClientTlsSettings { stores, client_auth, protocols, suites }),
+        clients: match for_clients {
+            Some(stores) if clients.secure.is_some() || unified.is_some() => {
+                Some(ClientTlsSettings { stores, client_auth, protocols, suites })
+            }
+            _ => None,
+        },
         has_unified_port: unified.is_some(),
         java_restrictions: Vec::new(),
     }

@@ -131,7 +131,7 @@ fn split(line: &str) -> (&str, &str) {
     });
     let (key, rest) = line.split_at(end.unwrap_or(line.len()));
     let rest = rest.trim_start_matches(is_blank);
-    let rest = rest.strip_prefix(['=', ':']).unwrap_or(rest);
+    let rest = rest.trim_prefix(['=', ':']);
     (key, rest.trim_start_matches(is_blank))
 }
 

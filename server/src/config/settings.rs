@@ -174,7 +174,7 @@ impl Settings {
         let min = *range.start();
         let max = *range.end();
         // Java reads its properties in hexadecimal too.
-        let hex = entry.value.strip_prefix("0x").filter(|_| keys::is_property(key));
+        let hex = if keys::is_property(key) { entry.value.strip_prefix("0x") } else { None };
         match hex.map_or_else(|| entry.value.parse(), |digits| i64::from_str_radix(digits, 16)) {
             Ok(number) if range.contains(&number) => Some((number, entry)),
             Ok(_) => {

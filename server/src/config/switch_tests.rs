@@ -114,13 +114,15 @@ fn no_switch_is_read_more_loosely_than_zookeeper_reads_it() {
 fn supported_switch_has_the_meaning_of_zookeeper_with_its_usual_values() {
     for (key, class, reader, is_on) in ADDING.iter().take(9).chain(&REMOVING) {
         let is_ignored = ["IPAuthenticationProvider.usexforwardedfor", "portUnification"].contains(key);
-        for value in ["true", "True"].into_iter().filter(|_| !is_ignored) {
-            let parsed = parse(key, value);
-            assert_eq!(
-                (Some(is_on(&parsed)), &*parsed.problems),
-                (reader(value), &[][..]),
-                "{key}={value}, {class}"
-            );
+        if !is_ignored {
+            for value in ["true", "True"] {
+                let parsed = parse(key, value);
+                assert_eq!(
+                    (Some(is_on(&parsed)), &*parsed.problems),
+                    (reader(value), &[][..]),
+                    "{key}={value}, {class}"
+                );
+            }
         }
     }
 }

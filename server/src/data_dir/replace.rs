@@ -125,7 +125,10 @@ fn hold(directories: &Directories) -> Result<PidFile, RunError> {
 /// server could not open them otherwise.
 fn give_to_owner(path: &Path) -> Result<(), RunError> {
     let owner = path.parent().and_then(|parent| fs::metadata(parent).ok()).filter(|owner| owner.uid() != 0);
-    let Some(owner) = owner.filter(|_| rustix::process::geteuid().is_root()) else { return Ok(()) };
+    if !rustix::process::geteuid().is_root() {
+        return Ok(());
+    }
+    let Some(owner) = owner else { return Ok(()) };
     let give = || {
         if fs::symlink_metadata(path)?.is_dir() {
             fs::read_dir(path)?

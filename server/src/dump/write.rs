@@ -129,9 +129,11 @@ impl<W: Write> Dump<'_, W> {
         let names = names(self.client, &own).await?;
         let ends =
             own.match_indices('/').map(|(at, _)| at).chain([own.len()]).filter(|end| *end > QUOTAS.len());
-        for parent in ends.filter_map(|end| own.get(..end)).filter(|_| !names.is_empty()) {
-            if let Some((line, _)) = read(self.client.clone(), parent.to_owned()).await? {
-                self.add(line)?;
+        if !names.is_empty() {
+            for parent in ends.filter_map(|end| own.get(..end)) {
+                if let Some((line, _)) = read(self.client.clone(), parent.to_owned()).await? {
+                    self.add(line)?;
+                }
             }
         }
         for name in names {

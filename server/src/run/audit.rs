@@ -52,7 +52,9 @@ impl Audit {
     /// Forgets a client. Its open requests may still be executed.
     fn forget(&self, client: ClientId) {
         let Some(client) = self.clients.lock().remove(&client) else { return };
-        client.open.values().for_each(|request| client.log(request, None));
+        for request in client.open.values() {
+            client.log(request, None);
+        }
     }
 }
 
@@ -178,7 +180,10 @@ impl<'a> Operation<'a> {
 
 /// Returns an id without the hash of a password.
 fn user_of(identity: &Identity) -> &str {
-    match identity.id.split_once(':').filter(|_| &*identity.scheme == "digest") {
+    if &*identity.scheme != "digest" {
+        return &identity.id;
+    }
+    match identity.id.split_once(':') {
         // Credentials without a colon are their own name, and may be a password.
         Some((user, _))
             if [Sha1, Sha256, Sha384, Sha512].iter().any(|hash| hash.identity(user) == *identity) =>

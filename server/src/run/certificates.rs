@@ -115,7 +115,9 @@ impl Certificates {
             loop {
                 let node = node.clone();
                 let check = move || {
-                    self.ports.iter_mut().for_each(|port| port.check(&node, is_forced));
+                    for port in self.ports.iter_mut() {
+                        port.check(&node, is_forced);
+                    }
                     self.check_keytab();
                     self
                 };
@@ -199,6 +201,8 @@ fn hash(Stores { own, key, trusted }: &Stores) -> u64 {
 
 fn hash_of<'a>(files: impl IntoIterator<Item = &'a PathBuf>) -> u64 {
     let mut hasher = DefaultHasher::new();
-    files.into_iter().for_each(|file| input::read(file, MAX_STORE_LEN).ok().hash(&mut hasher));
+    for file in files {
+        input::read(file, MAX_STORE_LEN).ok().hash(&mut hasher);
+    }
     hasher.finish()
 }

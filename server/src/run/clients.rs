@@ -160,7 +160,7 @@ impl PortRules {
             source,
         })?;
         let options = ServeOptions {
-            tls: self.tls.clone().filter(|_| is_secure || self.has_unified_port),
+            tls: if is_secure || self.has_unified_port { self.tls.clone() } else { None },
             ..self.options.clone()
         };
         let access = if is_secure {

@@ -55,7 +55,7 @@ pub(crate) fn read(settings: &LoginSettings, mut warn: impl FnMut(String)) -> Re
     let mut keytab = None;
     match (options.get("keyTab"), options.get("principal")) {
         (Some(file), Some(principal)) => {
-            let file = Path::new(file.strip_prefix("file:").unwrap_or(file));
+            let file = Path::new(file.trim_prefix("file:"));
             let (with, used) = with_kerberos(access, settings, file, principal)?;
             access = with;
             keytab = Some(used);

@@ -64,7 +64,7 @@ impl Pem {
     }
 
     pub(crate) fn for_clients(self, auth: ClientAuth) -> ClientTlsConfig {
-        let client_authorities = self.authorities.filter(|_| auth != ClientAuth::None);
+        let client_authorities = if auth != ClientAuth::None { self.authorities } else { None };
         let require_client_certificate = auth == ClientAuth::Need;
         ClientTlsConfig { chain: self.chain, key: self.key, client_authorities, require_client_certificate }
     }

@@ -22,7 +22,9 @@ pub(super) fn complete(line: &str) -> Completion {
     };
     let quote = word.chars().next().filter(|first| matches!(first, '"' | '\''));
     let unquoted = quote.map_or(word, |quote| word.trim_start_matches(quote));
-    if let Some((parent, prefix)) = unquoted.rsplit_once('/').filter(|_| unquoted.starts_with('/')) {
+    if let Some((parent, prefix)) = unquoted.rsplit_once('/')
+        && unquoted.starts_with('/')
+    {
         let parent = if parent.is_empty() { "/" } else { parent };
         return Completion::Node { start, parent: parent.to_owned(), prefix: prefix.to_owned(), quote };
     }

@@ -75,7 +75,9 @@ async fn server_saves_backups_by_itself() {
 async fn ensemble_continues_from_one_of_three_servers_and_refuses_the_others() {
     let dir = TempDir::new();
     let mut servers = TestServer::three(&dir, "");
-    servers.iter_mut().for_each(TestServer::run);
+    for server in servers.iter_mut() {
+        server.run();
+    }
     let mut client = Client::connect(servers[0].client).await;
     assert_eq!(client.create("/kept", b"x").await, Some(0));
     // The write needed only two servers. Wait until all three servers serve clients.
@@ -112,7 +114,9 @@ async fn ensemble_continues_from_one_of_three_servers_and_refuses_the_others() {
 async fn member_runs_alone_only_after_a_recovery_that_names_the_others_as_lost() {
     let dir = TempDir::new();
     let mut servers = TestServer::three(&dir, "");
-    servers.iter_mut().for_each(TestServer::run);
+    for server in servers.iter_mut() {
+        server.run();
+    }
     assert_eq!(Client::connect(servers[0].client).await.create("/kept", b"x").await, Some(0));
     for server in &mut servers {
         server.kill().await;
@@ -147,7 +151,9 @@ async fn restores_on_all_servers_form_one_ensemble() {
     let dir = TempDir::new();
     let file = dir.0.join("today");
     let mut servers = TestServer::three(&dir, "");
-    servers.iter_mut().for_each(TestServer::run);
+    for server in servers.iter_mut() {
+        server.run();
+    }
     assert_eq!(Client::connect(servers[0].client).await.create("/kept", b"x").await, Some(0));
     assert_eq!(run(&[Path::new("backup"), &servers[0].file, &file]).await.0, Some(0));
     for server in &mut servers {
@@ -158,7 +164,9 @@ async fn restores_on_all_servers_form_one_ensemble() {
         fs::remove_dir_all(server.data.join("quorate")).unwrap();
         assert_eq!(run(&[Path::new("restore"), &server.with_short_sessions(), &file]).await.0, Some(0));
     }
-    servers.iter_mut().for_each(TestServer::run);
+    for server in servers.iter_mut() {
+        server.run();
+    }
     let mut results = Vec::new();
     for server in &servers {
         server.mode().await;

@@ -7,7 +7,9 @@ use super::harness::{TempDir, TestServer, run, wait_until};
 async fn ensemble_survives_sigkill_of_its_leader_without_data_loss() {
     let dir = TempDir::new();
     let mut servers = TestServer::three(&dir, "");
-    servers.iter_mut().for_each(TestServer::run);
+    for server in servers.iter_mut() {
+        server.run();
+    }
 
     let mut modes = Vec::new();
     for server in &servers {
@@ -56,7 +58,9 @@ async fn ensemble_survives_sigkill_of_its_leader_without_data_loss() {
 async fn two_new_servers_of_three_name_the_third_and_wait_unless_they_are_declared_new() {
     let dir = TempDir::new();
     let mut servers = TestServer::three(&dir, "");
-    servers[..2].iter_mut().for_each(TestServer::run);
+    for server in servers[..2].iter_mut() {
+        server.run();
+    }
     for server in &servers[..2] {
         server.until_get("/health/ready", 503, "so start server 3").await;
         let (code, status) = run(&[Path::new("status"), &server.file]).await;
@@ -73,7 +77,9 @@ async fn two_new_servers_of_three_name_the_third_and_wait_unless_they_are_declar
 async fn first_three_of_five_new_servers_elect_a_leader() {
     let dir = TempDir::new();
     let mut servers = TestServer::ensemble(&dir, &[""; 5], "");
-    servers[..3].iter_mut().for_each(TestServer::run);
+    for server in servers[..3].iter_mut() {
+        server.run();
+    }
     assert_eq!(Client::connect(servers[0].client).await.create("/first", b"").await, Some(0));
     for server in &mut servers[3..] {
         server.run();
@@ -91,7 +97,9 @@ async fn server_that_joins_without_data_records_that_it_has_had_data() {
     servers[2].until_get("/health/live", 200, "live\n").await;
     assert!(!file.exists(), "`quorate.had-data` must not exist before the server has data");
     assert!(servers[2].log().contains("has no data, and does not vote"), "{}", servers[2].log());
-    servers[..2].iter_mut().for_each(TestServer::run);
+    for server in servers[..2].iter_mut() {
+        server.run();
+    }
     wait_until("the file exists", || async { file.exists().then_some(()) }).await;
 }
 
@@ -99,7 +107,9 @@ async fn server_that_joins_without_data_records_that_it_has_had_data() {
 async fn server_without_its_data_does_not_vote_until_it_has_recovered() {
     let dir = TempDir::new();
     let mut servers = TestServer::three(&dir, "");
-    servers.iter_mut().for_each(TestServer::run);
+    for server in servers.iter_mut() {
+        server.run();
+    }
     let mut client = Client::connect(servers[0].client).await;
     assert_eq!(client.create("/kept", b"x").await, Some(0));
     // The write needed only two servers. Wait until all three servers serve clients.
@@ -133,7 +143,9 @@ async fn data_survives_a_start_of_all_servers_without_their_volumes() {
     let dir = TempDir::new();
     let mut servers = TestServer::three(&dir, "");
     let write_and_stop = async |servers: &mut [TestServer], path| {
-        servers.iter_mut().for_each(TestServer::run);
+        for server in servers.iter_mut() {
+            server.run();
+        }
         for (number, server) in servers.iter().enumerate() {
             let mut client = Client::connect(server.client).await;
             assert_eq!(client.create(&format!("{path}-{number}"), b"x").await, Some(0));
@@ -149,11 +161,15 @@ async fn data_survives_a_start_of_all_servers_without_their_volumes() {
         }
     };
     write_and_stop(&mut servers, "/old").await;
-    servers.iter().for_each(|server| move_data(server, ".", "volume"));
+    for server in servers.iter() {
+        move_data(server, ".", "volume");
+    }
     write_and_stop(&mut servers, "/new").await;
 
     // The volumes are mounted one by one, while the other servers run.
-    servers.iter_mut().for_each(TestServer::run);
+    for server in servers.iter_mut() {
+        server.run();
+    }
     for (server, message) in
         servers.iter_mut().zip(["different ensembles", "serves clients", "serves clients"])
     {
@@ -175,7 +191,9 @@ async fn data_survives_a_start_of_all_servers_without_their_volumes() {
 async fn observer_serves_reads_and_forwards_writes_but_does_not_vote() {
     let dir = TempDir::new();
     let mut servers = TestServer::ensemble(&dir, &["", "", "", ":observer"], "");
-    servers.iter_mut().for_each(TestServer::run);
+    for server in servers.iter_mut() {
+        server.run();
+    }
     let mut modes = Vec::new();
     for server in &servers {
         modes.push(server.mode().await);
@@ -202,7 +220,9 @@ async fn observer_serves_reads_and_forwards_writes_but_does_not_vote() {
         assert_eq!(server.terminate().await, Some(0), "{}", server.log());
         server.add("syncLimit=5\n");
     }
-    servers.iter_mut().for_each(TestServer::run);
+    for server in servers.iter_mut() {
+        server.run();
+    }
     servers[0].kill().await;
     wait_until("the remaining servers accept a write", || async {
         let mut client = Client::connect(servers[3].client).await;
@@ -226,7 +246,9 @@ async fn server_without_a_quorum_is_live_but_not_ready() {
     let (code, text) = servers[0].command("status").await;
     assert_eq!(code, Some(1), "{text}");
 
-    servers[1..].iter_mut().for_each(TestServer::run);
+    for server in servers[1..].iter_mut() {
+        server.run();
+    }
     servers[0].until_get("/health/ready", 200, "ready\n").await;
     assert_eq!(servers[0].terminate().await, Some(0));
 }
@@ -235,7 +257,9 @@ async fn server_without_a_quorum_is_live_but_not_ready() {
 async fn quorum_size_counts_voters_that_are_down() {
     let dir = TempDir::new();
     let mut servers = TestServer::three(&dir, "");
-    servers[..2].iter_mut().for_each(TestServer::run_as_new);
+    for server in servers[..2].iter_mut() {
+        server.run_as_new();
+    }
     for server in &servers[..2] {
         server.until_get("/health/ready", 200, "ready\n").await;
         let (_, text) = server.get("/metrics").await;

@@ -24,7 +24,9 @@ async fn two_jaas_files_must_have_the_same_section_for_the_server() {
     ] {
         let dir = TempDir::new();
         let mut server = with_jaas(&dir, "user_ann=hunter2", "");
-        of_flag.iter().for_each(|text| fs::write(dir.0.join("other"), text).unwrap());
+        if let Some(text) = &of_flag {
+            fs::write(dir.0.join("other"), text).unwrap();
+        }
         fs::write(dir.0.join("java.env"), format!("JVMFLAGS=-D{JAAS}=$ZOOCFGDIR/other")).unwrap();
         let report = verdict(&mut server).await.err();
         assert_eq!(report.is_some(), refusal.is_some(), "{of_flag:?}: {report:?}");
@@ -73,7 +75,9 @@ mod kerberos {
             keytab.extend((entry.len() as u32).to_be_bytes().into_iter().chain(entry));
         }
         fs::write(dir.0.join("keytab"), keytab).unwrap();
-        krb5.iter().for_each(|text| fs::write(dir.0.join("krb5.conf"), text).unwrap());
+        if let Some(text) = &krb5 {
+            fs::write(dir.0.join("krb5.conf"), text).unwrap();
+        }
         fs::write(dir.0.join("java.env"), "JVMFLAGS=-Djava.security.krb5.conf=$ZOOCFGDIR/krb5.conf").unwrap();
         with_jaas(dir, &format!("keyTab=\"{}\" {options}", dir.0.join("keytab").display()), settings)
     }

@@ -23,7 +23,9 @@ fn three_and_a_new_one(dir: &TempDir) -> (Vec<TestServer>, String) {
 async fn lost_server_is_replaced_and_a_running_one_removed_while_a_client_writes() {
     let dir = TempDir::new();
     let (mut servers, new) = three_and_a_new_one(&dir);
-    servers[..3].iter_mut().for_each(TestServer::run);
+    for server in servers[..3].iter_mut() {
+        server.run();
+    }
     let mut client = Client::connect(servers[0].client).await;
     assert_eq!(client.create("/kept", b"x").await, Some(0));
     let members = servers[0].wait_for_command("members").await;
@@ -71,7 +73,9 @@ async fn lost_server_is_replaced_and_a_running_one_removed_while_a_client_writes
 async fn only_valid_changes_by_the_servers_user_are_accepted() {
     let dir = TempDir::new();
     let (mut servers, new) = three_and_a_new_one(&dir);
-    servers[..3].iter_mut().for_each(TestServer::run);
+    for server in servers[..3].iter_mut() {
+        server.run();
+    }
     servers[0].wait_for_command("status").await;
     for (args, reason) in [
         (["join", "server.9=zk9"], "write server.4=host:2888:3888"),
@@ -135,7 +139,9 @@ async fn native_client_cannot_change_the_members_if_reconfig_is_switched_off() {
 async fn probe_of_a_removed_server_says_so() {
     let dir = TempDir::new();
     let mut servers = TestServer::three(&dir, "");
-    servers.iter_mut().for_each(TestServer::run);
+    for server in servers.iter_mut() {
+        server.run();
+    }
     assert_eq!(Client::connect(servers[2].client).await.create("/a", b"").await, Some(0));
     let remove = [Path::new("remove"), &servers[0].file, Path::new("3")];
     wait_until("`remove` succeeds", || async { (run(&remove).await.0 == Some(0)).then_some(()) }).await;

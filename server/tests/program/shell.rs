@@ -209,7 +209,9 @@ async fn lines_from_a_pipe_are_run_as_commands() {
 async fn session_moves_to_another_server_with_its_watches_and_ephemerals() {
     let dir = TempDir::new();
     let mut servers = TestServer::three(&dir, "");
-    servers.iter_mut().for_each(TestServer::run);
+    for server in servers.iter_mut() {
+        server.run();
+    }
     for server in &servers {
         server.mode().await;
     }

@@ -69,7 +69,9 @@ async fn servers_authenticate_each_other_by_certificates() {
             ca.display()
         ));
     }
-    servers.iter_mut().for_each(TestServer::run);
+    for server in servers.iter_mut() {
+        server.run();
+    }
     for server in &servers {
         server.mode().await;
     }
@@ -129,7 +131,9 @@ async fn server_with_a_certificate_for_its_own_host_is_admitted_by_join() {
         ));
     }
     servers[1].add("db.autocreate=false\n");
-    servers.iter_mut().for_each(TestServer::run);
+    for server in servers.iter_mut() {
+        server.run();
+    }
     servers[0].mode().await;
     wait_until("the guest is refused", || async {
         servers[0].log().contains("only after `join`").then_some(())
@@ -304,7 +308,9 @@ async fn java_security_file_stops_the_start_only_if_it_disables_algorithms() {
         let stores =
             format!("ssl.keyStore.location={}\nssl.trustStore.location={}", own.display(), ca.display());
         let mut server = TestServer::standalone(&dir, &format!("client.portUnification=true\n{stores}"));
-        text.iter().for_each(|text| fs::write(dir.0.join("java.security"), text).unwrap());
+        for text in text.iter() {
+            fs::write(dir.0.join("java.security"), text).unwrap();
+        }
         fs::write(dir.0.join("java.env"), "JVMFLAGS=-Djava.security.properties=$ZOOCFGDIR/java.security")
             .unwrap();
         let report = verdict(&mut server).await;

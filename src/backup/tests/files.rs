@@ -91,7 +91,9 @@ fn file_appears_when_it_is_complete_and_only_its_owner_can_read_it() {
     assert_eq!(contents(dir.0.path()), yesterday);
 
     let mut file = BackupFile::create(&path).unwrap();
-    whole.chunks(100).for_each(|bytes| file.write(bytes).unwrap());
+    for bytes in whole.chunks(100) {
+        file.write(bytes).unwrap();
+    }
     let (facts, kept) = file.finish().unwrap();
     assert_eq!(check(&path), Ok(facts));
     assert_eq!(

@@ -113,7 +113,9 @@ fn local_read_overtakes_an_open_write_of_its_client() {
     let text = |client: &Client| at_once(client.get("/a").local()).map(|node| node.unwrap().data.unwrap());
     assert_eq!(text(&reader.client).unwrap(), "first");
     // The server has the write too, but no quorum for it.
-    (1..3).for_each(|other| reader.world.crash(other));
+    for other in 1..3 {
+        reader.world.crash(other);
+    }
     (&mut reader.driver).now_or_never();
     reader.world.run_for(Duration::ZERO);
     assert_eq!(text(&reader.client).unwrap(), "first");
@@ -222,7 +224,9 @@ fn readers_let_the_drivers_run() {
     assert_eq!(count(&reader.client), 0, "the server's driver has not run");
 
     reader.finish(reader.client.sync()).unwrap();
-    (0..first - 1).for_each(|_| assert!(reader.text().is_some()));
+    for _ in 0..first - 1 {
+        assert!(reader.text().is_some());
+    }
     reader.set_elsewhere("second");
     assert_eq!(count(&reader.client), 1, "the client's driver has not run");
 }
@@ -291,7 +295,9 @@ impl Machine for Interrupted {
     fn apply(&mut self, (): (), _: &Context) {}
 
     fn query(&self, (): ()) {
-        DURING_QUERY.take().into_iter().for_each(|run| run());
+        if let Some(run) = DURING_QUERY.take() {
+            run();
+        }
     }
 }
 

@@ -75,7 +75,9 @@ impl World {
         if super::remote::is_remote() {
             world.remote = Some(super::remote::RemoteServers::new(&world.spawner));
         }
-        (0..servers).for_each(|index| world.start(index));
+        for index in 0..servers {
+            world.start(index);
+        }
         world
     }
 
@@ -369,11 +371,15 @@ pub(super) fn acknowledged_writes_and_sessions_survive_a_crash_of_all_servers() 
         writer.create("/mine", "").ephemeral().await.unwrap();
         writer.connected().await.unwrap()
     });
-    (0..3).for_each(|index| world.crash(index));
+    for index in 0..3 {
+        world.crash(index);
+    }
     // This is much longer than the session timeout. Without a leader, no session expires.
     world.run_for(Duration::from_secs(60));
     assert_eq!(client.state(), SessionState::Disconnected);
-    (0..3).for_each(|index| world.start(index));
+    for index in 0..3 {
+        world.start(index);
+    }
     let reader = client.clone();
     let (data, owner) = world.run(async move {
         let data = reader.get("/kept").await.unwrap();
@@ -390,7 +396,9 @@ pub(super) fn client_notices_that_its_servers_have_lost_all_data() {
     let client = world.client(0, 16);
     let writer = client.clone();
     world.run(async move { writer.create("/a", "").ephemeral().await }).unwrap();
-    (0..3).for_each(|index| world.crash(index));
+    for index in 0..3 {
+        world.crash(index);
+    }
     for index in 0..3 {
         world.stores[index] = FaultyStorage::default();
         world.start(index);
@@ -464,7 +472,9 @@ pub(super) fn sessions_end_by_close_or_by_local_expiry() {
     assert_eq!(owner.state(), SessionState::Closed);
     // A client that reaches no server ends its session by itself, but not before the quorum could have ended it.
     let mut states = silent.states();
-    (0..3).for_each(|index| world.crash(index));
+    for index in 0..3 {
+        world.crash(index);
+    }
     let cut_off_at = world.clock.now().time;
     let clock = world.clock.clone();
     let expired_at = world.run(async move {

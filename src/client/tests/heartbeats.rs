@@ -41,7 +41,9 @@ fn connected_while_reading(answered: usize) -> Duration {
             }
         }
         if connected == TIMEOUT * 7 / 9 {
-            heartbeats.iter().take(answered).for_each(|tag| link.answer(*tag, Answer::Done));
+            for tag in heartbeats.iter().take(answered) {
+                link.answer(*tag, Answer::Done);
+            }
         }
         world.run();
         assert!(!read.is_open());

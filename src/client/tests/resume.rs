@@ -224,7 +224,9 @@ fn watches_resumed_together_keep_their_missed_events_apart() {
         Step::BreakWithin { events: 2, arrived: 0 },
     ];
     let mut model = Model::new();
-    steps.iter().for_each(|step| model.apply(step));
+    for step in steps.iter() {
+        model.apply(step);
+    }
     model.settle();
 }
 

@@ -206,7 +206,9 @@ fn removal_never_removes_a_later_watch() {
         // If the read was refused, the server's registration served only the dropped watch, so the client removes it.
         let removals = link.requests();
         assert_eq!(removals.is_empty(), is_registered);
-        removals.into_iter().for_each(|(tag, _)| link.answer(tag, Answer::Done));
+        for (tag, _) in removals {
+            link.answer(tag, Answer::Done);
+        }
         if let Some(Ok(watched)) = read.take() {
             link.event(zxid(5), DataChanged, "/a");
             world.run();

@@ -38,7 +38,9 @@ fn hub_that_alone_reaches_a_majority_becomes_leader() {
 fn scn_35_hub_leads_if_a_quorum_has_no_fresher_history() {
     // SCN-35: the hub (server 3) lacks some entries, but only a minority has them.
     let mut net = Network::of(5);
-    (1..=5).for_each(|server| net.history(server, 1, 7));
+    for server in 1..=5 {
+        net.history(server, 1, 7);
+    }
     net.history(5, 1, 9);
     net.only_links(&STAR_AROUND_3);
     net.boot_all();
@@ -50,7 +52,9 @@ fn scn_35_hub_leads_if_a_quorum_has_no_fresher_history() {
 fn scn_35_hub_that_lacks_entries_of_a_quorum_is_not_elected() {
     // SCN-35: the entries that 3 lacks may be committed, so if it led, ZAB could lose them.
     let mut net = Network::of(5);
-    (1..=5).for_each(|server| net.history(server, 1, 9));
+    for server in 1..=5 {
+        net.history(server, 1, 9);
+    }
     net.history(3, 1, 7);
     net.only_links(&STAR_AROUND_3);
     net.boot_all();
@@ -74,7 +78,9 @@ fn scn_35_candidate_that_needs_the_vote_of_a_fresher_server_gives_way() {
     // 1, 2 and 3 reach each other. 5 reaches 3 and 4, which is a quorum too. But 4 has a fresher history and reaches
     // only 5, so it can neither vote for 5 nor lead.
     let mut net = Network::of(5);
-    (1..=5).for_each(|server| net.history(server, 1, 3));
+    for server in 1..=5 {
+        net.history(server, 1, 3);
+    }
     net.history(4, 2, 1);
     net.only_links(&[(1, 2), (1, 3), (2, 3), (3, 5), (4, 5)]);
     net.boot_all();
@@ -124,7 +130,9 @@ fn chain_of_three_elects_a_leader() {
 fn server_that_cannot_receive_deposes_nobody() {
     // SCN-37: everything that is sent to 5 is lost.
     let mut net = led_by_5();
-    (1..=4).for_each(|server| net.cut_one_way(server, 5));
+    for server in 1..=4 {
+        net.cut_one_way(server, 5);
+    }
     net.run(3 * GIVE_UP);
     assert_eq!(net.state(5), Looking, "a leader without followers steps down");
     assert_eq!(net.state(4), Leading);
@@ -139,7 +147,9 @@ fn server_that_cannot_receive_deposes_nobody() {
 fn server_that_cannot_send_deposes_nobody() {
     // SCN-37: everything that 5 sends is lost.
     let mut net = led_by_5();
-    (1..=4).for_each(|server| net.cut_one_way(5, server));
+    for server in 1..=4 {
+        net.cut_one_way(5, server);
+    }
     net.run(3 * GIVE_UP);
     assert_eq!(net.state(4), Leading);
     let vote = net.election(4).vote();
@@ -253,7 +263,9 @@ fn hierarchical_quorum_elects_a_leader() {
     let members =
         (1..=9).map(|server| (super::network::sid(server), weight(server), (server as u32 - 1) / 3));
     let mut net = Network::new(1, Quorum::hierarchical(members), &[]);
-    [1, 2, 4, 5, 6].into_iter().for_each(|server| net.boot(server));
+    for server in [1, 2, 4, 5, 6] {
+        net.boot(server);
+    }
     net.run(GIVE_UP);
     assert_eq!(net.agreed(), Some(5), "6 has no weight");
 }

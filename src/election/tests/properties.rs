@@ -97,7 +97,9 @@ proptest! {
         net.faults = NetworkFaults::default();
         let quorum = net.random_minimal_quorum();
         for one in &quorum {
-            quorum.iter().for_each(|other| net.repair_one_way(*one, *other));
+            for other in &quorum {
+                net.repair_one_way(*one, *other);
+            }
             if !net.is_up(*one) {
                 net.boot(*one);
             }
@@ -125,7 +127,9 @@ proptest! {
             net.boot_all();
             net.run(Duration::from_secs(1));
         }
-        cuts.iter().filter(|(from, to)| *from.max(to) <= voters).for_each(|(from, to)| net.cut_one_way(*from, *to));
+        for (from, to) in cuts.iter().filter(|(from, to)| *from.max(to) <= voters) {
+            net.cut_one_way(*from, *to);
+        }
         net.boot_all();
         let can_win = (1..=voters).any(&mut reaches);
         net.run(Duration::from_secs(20));

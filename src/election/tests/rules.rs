@@ -411,8 +411,12 @@ fn voter_of_weight_zero_never_wins() {
     let quorum = Quorum::hierarchical((1..=4).map(|server| (sid(server), u32::from(server != 4), 0)));
     let mut net = Network::new(3, quorum.clone(), &[]);
     net.history(4, 1, 9);
-    (1..=3).for_each(|server| net.history(server, 1, 2));
-    [1, 2, 4].into_iter().for_each(|server| net.boot(server));
+    for server in 1..=3 {
+        net.history(server, 1, 2);
+    }
+    for server in [1, 2, 4] {
+        net.boot(server);
+    }
     net.run(GIVE_UP);
     assert_eq!(net.agreed(), Some(2), "4 does not win, although it has the freshest history");
 
@@ -424,7 +428,9 @@ fn voter_of_weight_zero_never_wins() {
 fn observer_finds_the_leader_and_is_never_counted() {
     let mut net = Network::new(3, majority(3), &[8]);
     net.history(8, 9, 9);
-    [1, 8].into_iter().for_each(|server| net.boot(server));
+    for server in [1, 8] {
+        net.boot(server);
+    }
     net.run(GIVE_UP);
     assert_eq!(net.votes(), [(1, 1)], "the observer does not count towards the majority");
     net.boot(2);
@@ -442,7 +448,9 @@ fn observer_finds_the_leader_and_is_never_counted() {
 fn server_that_may_have_lost_data_can_only_follow() {
     let mut net = Network::of(3);
     net.lose_data(3);
-    [1, 3].into_iter().for_each(|server| net.boot(server));
+    for server in [1, 3] {
+        net.boot(server);
+    }
     net.run(2 * GIVE_UP);
     assert_eq!([1, 3].map(|server| net.state(server)), [Looking, Looking], "only the vote of 1 counts");
     net.boot(2);

@@ -193,7 +193,9 @@ impl Collection<'_> {
 
     fn finish(self) -> Result<(), Error> {
         let place = self.encoder.out.iter_mut().skip(self.len_at);
-        place.zip(self.len.to_be_bytes()).for_each(|(place, byte)| *place = byte);
+        for (place, byte) in place.zip(self.len.to_be_bytes()) {
+            *place = byte;
+        }
         Ok(())
     }
 }

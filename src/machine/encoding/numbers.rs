@@ -77,6 +77,9 @@ fn digits<'a>(first: Token<'_>, mut rest: &'a [u8]) -> Option<(&'a str, &'a [u8]
     let (Token::Text(key), Token::Text(text)) = (tokens::next(&mut rest)?, tokens::next(&mut rest)?) else {
         return None;
     };
-    let text = str::from_utf8(text).ok().filter(|_| key == FIELD.as_bytes())?;
+    if key != FIELD.as_bytes() {
+        return None;
+    }
+    let text = str::from_utf8(text).ok()?;
     text.parse::<f64>().is_ok().then_some((text, rest))
 }

@@ -131,7 +131,7 @@ impl<'de> de::Deserializer<'de> for &mut Decoder<'de> {
 
     /// A type that reads through `serde_json::Value` takes every key as a text, as JSON has it.
     fn deserialize_str<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Invalid> {
-        let key = match self.peek().filter(|_| self.is_key) {
+        let key = match if self.is_key { self.peek() } else { None } {
             Some(Token::Unsigned(number)) => number.to_string(),
             Some(Token::Signed(number)) => number.to_string(),
             Some(Token::Bool(value)) => value.to_string(),
@@ -207,7 +207,9 @@ impl<'de> de::MapAccess<'de> for Items<'_, 'de> {
 
     fn next_value_seed<V: DeserializeSeed<'de>>(&mut self, seed: V) -> Result<V::Value, Invalid> {
         seed.deserialize(&mut *self.decoder).map_err(|mut error| {
-            if let Some(Token::Text(key)) = self.key.filter(|_| error.keys.len() < KEYS_SHOWN) {
+            if let Some(Token::Text(key)) = self.key
+                && error.keys.len() < KEYS_SHOWN
+            {
                 error.keys.push(String::from_utf8_lossy(key).chars().take(KEY_LEN_SHOWN).collect());
             }
             error

@@ -44,7 +44,10 @@ impl Survey {
 pub(super) fn hash_fields(value: &impl Serialize) -> Option<FieldHashes> {
     let tally = Some(Box::default());
     let mut surveyor = Surveyor { levels_left: MAX_DEPTH + 1, tally, ..Surveyor::default() };
-    let content = surveyor.descend_into(0, value).ok().filter(|_| !surveyor.is_too_deep)?;
+    let content = surveyor.descend_into(0, value).ok()?;
+    if surveyor.is_too_deep {
+        return None;
+    }
     let mut hashes = surveyor.tally?.hashes;
     hashes.content = content;
     Some(hashes)
@@ -166,7 +169,9 @@ impl Surveyor {
     /// Adds a value to the innermost field.
     #[inline]
     fn tally_value(&mut self, content: u64) {
-        if let Some(tally) = self.tally.as_mut().filter(|_| content != 0) {
+        if content != 0
+            && let Some(tally) = self.tally.as_mut()
+        {
             tally.field.add_value(mix(tally.keys, content));
         }
     }
@@ -201,7 +206,7 @@ impl Surveyor {
     #[inline]
     fn begin(&mut self, kind: u64, variant: Option<&'static str>) -> Result<Collection<'_>, Failed> {
         self.count(kind, 0)?;
-        self.tally_value(variant.filter(|_| self.tally.is_some()).map_or(0, hash));
+        self.tally_value(if self.tally.is_some() { variant.map_or(0, hash) } else { 0 });
         Ok(Collection { surveyor: self, variant, content: 0, key: 0, has_fields: true, items: Some(0) })
     }
 
@@ -368,10 +373,14 @@ impl Collection<'_> {
             return self.surveyor.descend_into(self.key, value).map(|content| self.add(self.key, content));
         }
         let outer = self.surveyor.tally.as_ref().map_or(0, |tally| tally.keys);
-        self.surveyor.tally.iter_mut().for_each(|tally| tally.keys = mix(outer, self.key));
+        if let Some(tally) = &mut self.surveyor.tally {
+            tally.keys = mix(outer, self.key);
+        }
         self.surveyor.tally_value(1);
         let content = self.surveyor.descend(value)?;
-        self.surveyor.tally.iter_mut().for_each(|tally| tally.keys = outer);
+        if let Some(tally) = &mut self.surveyor.tally {
+            tally.keys = outer;
+        }
         self.add(self.key, content);
         Ok(())
     }

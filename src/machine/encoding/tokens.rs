@@ -78,7 +78,9 @@ pub(super) fn is_deeper_than(mut rest: &[u8], limit: usize) -> bool {
     // How many tokens each open collection still has.
     let mut open: Vec<u64> = Vec::new();
     while let Some(token) = next(&mut rest) {
-        open.last_mut().into_iter().for_each(|left| *left -= 1);
+        if let Some(left) = open.last_mut() {
+            *left -= 1;
+        }
         match token {
             Token::Array(len) => open.push(len.into()),
             Token::Map(len) => open.push(2 * u64::from(len)),

@@ -90,7 +90,10 @@ impl Driver {
 
     fn stored_state(&mut self, now: Now) -> Option<StoredState> {
         let status = self.peer.loaded_status(now);
-        let ensemble = self.peer.ensemble_id().filter(|_| status.serving)?;
+        if !status.serving {
+            return None;
+        }
+        let ensemble = self.peer.ensemble_id()?;
         let snapshot = self.peer.newest_snapshot();
         let kept = self.backups.begin(now.time, snapshot.unwrap_or_default());
         let reader = StateReader::new(snapshot, status.applied, Some(kept));

@@ -69,7 +69,9 @@ mod tests {
         for (client, count) in [(busy, 100), (other, 1)] {
             let (connection, end) = Connection::pair(client, 100, 1);
             let (mut requests, _) = connection.split();
-            (0..count).for_each(|tag| requests.start_send(tag, Request::Ping).unwrap());
+            for tag in 0..count {
+                requests.start_send(tag, Request::Ping).unwrap();
+            }
             inbounds.push(end.inbound);
         }
         let inputs: Vec<_> =

@@ -78,7 +78,9 @@ impl Driver {
 
     /// Passes on the times of the queries that clients have answered directly.
     pub(in crate::node) fn count_queries(&mut self, queries: Vec<QueryTime>) {
-        queries.into_iter().for_each(|query| self.peer.count_direct_query(query));
+        for query in queries {
+            self.peer.count_direct_query(query);
+        }
     }
 
     /// Logs the versions that have taken effect, and the machines with new slow calls.

@@ -144,7 +144,9 @@ mod tests {
     #[test]
     fn client_that_does_not_run_delays_the_others_only_briefly() {
         let mut watchers = Watchers::new();
-        [0, 10, 20].into_iter().for_each(|millis| watchers.turn_at(millis));
+        for millis in [0, 10, 20] {
+            watchers.turn_at(millis);
+        }
         assert_eq!(watchers.run(), 4 * BATCH);
     }
 

@@ -99,7 +99,9 @@ impl Clients {
             interrupted.extend(watchers.inspect(|_| checks += 1));
         }
         interrupted.retain(|client| self.access.resuming.contains(client));
-        changes.into_iter().for_each(|change| self.access.push(change));
+        for change in changes {
+            self.access.push(change);
+        }
         core.count_work(checks as u64);
         for client in interrupted {
             self.close(core, client, CloseReason::NotServing);

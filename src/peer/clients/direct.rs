@@ -21,7 +21,10 @@ impl Clients {
         id: ClientId,
         request: &Request,
     ) -> Option<DirectReply> {
-        let client = self.table.get(id).filter(|_| !self.has_pending_events())?;
+        if self.has_pending_events() {
+            return None;
+        }
+        let client = self.table.get(id)?;
         let is_ready =
             |level| level == ReadLevel::Local || level == ReadLevel::Session && client.queue_is_empty();
         let mut work = ANSWER_COST;

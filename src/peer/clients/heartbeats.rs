@@ -83,7 +83,9 @@ impl Clients {
             };
             if sessions.len() < MAX_SESSIONS {
                 sessions.push(client.caller.session);
-                client.heartbeats.iter_mut().for_each(|one| one.round = one.round.or(Some(round)));
+                for one in client.heartbeats.iter_mut() {
+                    one.round = one.round.or(Some(round));
+                }
             }
             true
         });

@@ -75,7 +75,12 @@ impl Round {
         let are_confirmed =
             all().all(|one| all().all(|other| one.is_confirmed_by(other) && !one.diverges_from(other)));
         let oldest = all().min_by_key(|summary| summary.sum_of_newest_versions());
-        oldest.filter(|_| are_confirmed && self.is_full() && self.has_quorum(quorum, |_| true))
+        match oldest {
+            Some(oldest) if are_confirmed && self.is_full() && self.has_quorum(quorum, |_| true) => {
+                Some(oldest)
+            }
+            _ => None,
+        }
     }
 
     /// Returns the most detailed summary with which a quorum agrees. Among equals, it has the most common order of the lists.

@@ -45,7 +45,10 @@ impl Peer {
         let state = &self.core.state;
         let has_served =
             !state.machines.is_empty() && !self.awaits_verdict() && !self.halted && !self.is_loading();
-        Some(state.machines.record_stop(self.ensemble_id().filter(|_| has_served)?, state.applied))
+        if !has_served {
+            return None;
+        }
+        Some(state.machines.record_stop(self.ensemble_id()?, state.applied))
     }
 
     /// Returns the same record for a running peer, if its machines are small enough to be hashed within a step.

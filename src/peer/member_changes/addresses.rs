@@ -97,8 +97,10 @@ impl MemberChanges {
             parse(given).into_iter().chain(listed).chain(parse(noted)).find(|line| !line.quorum.is_wildcard())
         };
         // The first list of a replica is soon outdated.
-        let servers = list.members().filter(|_| !core.config.has_seeds);
-        let found = servers.filter_map(|(server, _)| Some((server, find(server)?)));
+        if core.config.has_seeds {
+            return Ensemble::default();
+        }
+        let found = list.members().filter_map(|(server, _)| Some((server, find(server)?)));
         let known = found.fold(Ensemble::default(), |known, (server, line)| known.with_address(server, line));
         known.with_overridable(|_| true)
     }

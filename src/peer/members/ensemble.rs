@@ -99,7 +99,7 @@ impl Ensemble {
         let mut ensemble = self;
         let grouped = ensemble.set_groups(groups)?;
         let is_left_out = |(server, member): &(ServerId, Member)| member.voting && !grouped.contains(server);
-        let left_out = ensemble.members().find(is_left_out).filter(|_| !grouped.is_empty());
+        let left_out = if grouped.is_empty() { None } else { ensemble.members().find(is_left_out) };
         left_out.map_or(Ok(ensemble), |(server, _)| Err(EnsembleError::NoGroup(server)))
     }
 
@@ -186,7 +186,7 @@ impl Ensemble {
     pub(in crate::peer) fn with_missing_addresses(mut self, other: &Self) -> Self {
         let mut taken: BTreeSet<_> = self.addresses.values().map(|line| line.quorum.to_string()).collect();
         for (server, member) in &self.members {
-            let missing = other.address(*server).filter(|_| !self.addresses.contains_key(server));
+            let missing = if self.addresses.contains_key(server) { None } else { other.address(*server) };
             if let Some(line) = missing.filter(|line| taken.insert(line.quorum.to_string())) {
                 self.addresses.insert(*server, ServerLine { observer: !member.voting, ..line.clone() });
                 self.overridable.extend(other.overridable.get(server));
@@ -218,7 +218,9 @@ impl Ensemble {
 
     /// Makes these servers voters, and all other members observers.
     pub(in crate::peer) fn set_voters(&mut self, voters: &VoterList) {
-        self.members.values_mut().for_each(|member| *member = Member::OBSERVER);
+        for member in self.members.values_mut() {
+            *member = Member::OBSERVER;
+        }
         for Voter { server, weight, group } in voters.iter() {
             self.members.insert(server, Member { voting: true, weight, group });
         }

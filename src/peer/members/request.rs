@@ -54,7 +54,9 @@ impl MemberChange {
     /// Returns the reason if the result would not be a valid ensemble.
     pub fn apply(&self, current: &Ensemble) -> Result<Ensemble, EnsembleError> {
         let mut members = if self.remove_others { Ensemble::default() } else { current.clone() };
-        self.remove.iter().for_each(|server| members.remove(*server));
+        for server in self.remove.iter() {
+            members.remove(*server);
+        }
         self.check_groups(&members)?;
         members.extend([&self.add]);
         let len = members.to_string().len();

@@ -242,7 +242,9 @@ mod tests {
         let server = ServerId::new(1);
         let config = PeerConfig::new(ClusterId::new(1), server, Ensemble::majority([server]), [0; 32]);
         let mut restore = StateRestore::new(&config);
-        builder.finish(last, end, WallTime::from_millis(9)).for_each(|chunk| restore.feed(&chunk).unwrap());
+        for chunk in builder.finish(last, end, WallTime::from_millis(9)) {
+            restore.feed(&chunk).unwrap();
+        }
         restore.finish().unwrap()
     }
 

@@ -56,7 +56,10 @@ fn level_of_header(record: &[u8]) -> Option<u16> {
 
 /// Returns the feature level of a snapshot, if this is its first chunk.
 pub(crate) fn level_of_snapshot(chunk: &SnapshotChunk) -> Option<u16> {
-    level_of_header(chunk.bytes.get(size_of::<u32>()..).filter(|_| chunk.offset == 0)?)
+    if chunk.offset != 0 {
+        return None;
+    }
+    level_of_header(chunk.bytes.get(size_of::<u32>()..)?)
 }
 
 /// Returns the history that led to a snapshot, if these first bytes of it contain its header.
@@ -314,7 +317,10 @@ impl StateRestore {
     /// skipped if the snapshot uses another version of the digest algorithm.
     pub fn finish(self) -> Result<ReplicatedState, RestoreError> {
         let header = self.header.filter(|header| self.tree.len() as u64 == header.nodes);
-        let header = header.filter(|_| self.buffer.is_empty()).ok_or(RestoreError::Truncated)?;
+        if !self.buffer.is_empty() {
+            return Err(RestoreError::Truncated);
+        }
+        let header = header.ok_or(RestoreError::Truncated)?;
         let tree = self.tree.finish().map_err(RestoreError::Tree)?;
         let Header { feature_level, zxid, digest: expected, lineage, .. } = header;
         let feature_level = u16::from_be_bytes(feature_level);

@@ -149,7 +149,11 @@ impl Peer {
                 return true;
             };
             match self.clients.release_kept(client, are_lost) {
-                Some(requests) => requests.into_iter().for_each(|request| self.forward(client, request)),
+                Some(requests) => {
+                    for request in requests {
+                        self.forward(client, request);
+                    }
+                }
                 None => self.clients.close_kept(&mut self.core, client),
             }
             self.release_requests(client);

@@ -51,9 +51,10 @@ impl Peer {
 
     /// Leaves the leader if it is too old. `level` is the highest feature level that it supports. Returns whether it was left.
     pub(super) fn leave_old_leader(&mut self, level: u16) -> bool {
-        let Some(leader) = self.core.protocol.leader().filter(|_| self.is_too_old(level)) else {
+        if !self.is_too_old(level) {
             return false;
-        };
+        }
+        let Some(leader) = self.core.protocol.leader() else { return false };
         self.record_old_server(leader);
         self.core.protocol.leave_leader(self.core.now.time);
         true

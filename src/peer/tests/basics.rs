@@ -65,7 +65,9 @@ fn first_start_of_five() {
 /// Returns five servers with empty disks, which bootstrap as they do with a `zoo.cfg`.
 pub(super) fn five_empty() -> Cluster {
     let mut cluster = Cluster::new(5).tuned(|config| config.founding.founders = Founders::LowestVoters);
-    (1..=5).for_each(|server| cluster.replace_disk(sid(server)));
+    for server in 1..=5 {
+        cluster.replace_disk(sid(server));
+    }
     cluster
 }
 
@@ -164,7 +166,9 @@ fn scn_29_all_members_of_an_epoch_send_the_same_vote() {
     for (server, counter) in [(1, 8), (2, 8), (3, 8), (4, 7), (5, 7)] {
         give_history(&mut cluster, sid(server), counter);
     }
-    [1, 2, 4].into_iter().for_each(|server| cluster.start(sid(server)));
+    for server in [1, 2, 4] {
+        cluster.start(sid(server));
+    }
     cluster.await_serving();
     let client = cluster.connect(sid(2));
     cluster.create(client, "/a", CreateMode::PERSISTENT);

@@ -392,7 +392,9 @@ fn watches_of_many_clients_that_leave_together_are_removed_in_several_steps() {
         cluster.ask(client, Request::Watch(watch)).unwrap();
     }
     let has_work_left = |cluster: &Cluster| cluster.peer(sid(1)).clients.watches().needs_clean_up();
-    clients.into_iter().for_each(|client| cluster.input(sid(1), Input::Disconnect(client)));
+    for client in clients {
+        cluster.input(sid(1), Input::Disconnect(client));
+    }
     assert!(has_work_left(&cluster));
     cluster.run_until("all watches are removed", |cluster| !has_work_left(cluster));
 }

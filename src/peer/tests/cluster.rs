@@ -226,7 +226,9 @@ impl Cluster {
                 }
                 output => assert!(matches!(output, Output::Send { .. } | Output::SetPeers(_)), "{output:?}"),
             }
-            peer.poll_decoding().into_iter().for_each(|task| peer.handle_decoded(self.clock(), task.run()));
+            if let Some(task) = peer.poll_decoding() {
+                peer.handle_decoded(self.clock(), task.run());
+            }
         }
         self.peers.insert(server, peer);
         self.drain(server);
@@ -565,14 +567,14 @@ impl Cluster {
             && !self.stalled_tasks.contains(&server)
             && let Some(task) = peer.poll_machine_task()
         {
-            match self.task_times.get(&server).filter(|_| task.encoding().is_some()) {
-                Some(time) => {
+            match self.task_times.get(&server) {
+                Some(time) if task.encoding().is_some() => {
                     self.schedule_after(
                         *time,
                         ScheduledEvent::Task { server, incarnation, task: Box::new(task) },
                     );
                 }
-                None => self.run_task(server, task),
+                _ => self.run_task(server, task),
             }
         }
     }

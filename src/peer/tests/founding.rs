@@ -38,11 +38,15 @@ fn turn_into_copy(cluster: &mut Cluster, server: u64, number: u32) {
 }
 
 fn start(cluster: &mut Cluster, servers: &[u64]) {
-    servers.iter().for_each(|server| cluster.start(sid(*server)));
+    for server in servers.iter() {
+        cluster.start(sid(*server));
+    }
 }
 
 fn stop(cluster: &mut Cluster, servers: &[u64]) {
-    servers.iter().for_each(|server| cluster.stop(sid(*server)));
+    for server in servers.iter() {
+        cluster.stop(sid(*server));
+    }
 }
 
 fn sids(servers: &[u64]) -> Vec<ServerId> {
@@ -155,7 +159,9 @@ fn late_voter_that_starts_as_new_again_does_not_count() {
 #[test]
 fn copies_of_one_backup_form_one_ensemble_once_a_majority_runs() {
     let mut cluster = Cluster::new(3);
-    (1..=3).for_each(|server| give_copy(&mut cluster, server, 5));
+    for server in 1..=3 {
+        give_copy(&mut cluster, server, 5);
+    }
     cluster.start(sid(1));
     assert_eq!(serving(&mut cluster, &[1]), [0; 0]);
     cluster.start(sid(2));
@@ -175,7 +181,9 @@ fn later_restore_of_the_same_backup_has_another_id_and_a_later_epoch() {
     cluster.clock_offset = Duration::from_secs(4 * 365 * 24 * 60 * 60);
     let mut restore = || {
         stop(&mut cluster, &[1, 2, 3]);
-        (1..=3).for_each(|server| give_copy(&mut cluster, server, 5));
+        for server in 1..=3 {
+            give_copy(&mut cluster, server, 5);
+        }
         cluster.start_all();
         assert_eq!(serving(&mut cluster, &[1, 2, 3]), [1, 2, 3]);
         (ensemble(&cluster, 1), cluster.status(sid(1)).epoch)
@@ -253,7 +261,9 @@ fn copy_founds_nothing_while_a_server_has_the_old_data() {
 #[test]
 fn copy_without_a_vote_does_not_keep_the_others_from_founding() {
     let mut cluster = Cluster::new(3);
-    (1..=3).for_each(|server| give_copy(&mut cluster, server, 5));
+    for server in 1..=3 {
+        give_copy(&mut cluster, server, 5);
+    }
     cluster.releases.insert(sid(3), |config| config.set_waits_for_sync(true));
     cluster.start_all();
     assert_eq!(serving(&mut cluster, &[1, 2, 3]), [1, 2, 3]);
@@ -396,7 +406,9 @@ fn voter_that_has_promised_an_epoch_from_its_clock_can_join_a_leader_that_has_no
 /// Returns three servers whose disks are empty, and which cannot know whether they ever had data.
 fn three_empty() -> Cluster {
     let mut cluster = Cluster::new(3).tuned(|config| config.set_founds_when_all_are_new(true));
-    (1..=3).for_each(|server| cluster.replace_disk(sid(server)));
+    for server in 1..=3 {
+        cluster.replace_disk(sid(server));
+    }
     cluster
 }
 
@@ -416,7 +428,9 @@ fn empty_servers_do_not_found_again_while_one_voter_has_data_or_is_down() {
     cluster.await_serving();
     create(&mut cluster, 1, "/kept");
     stop(&mut cluster, &[1, 2, 3]);
-    [2, 3].into_iter().for_each(|server| cluster.replace_disk(sid(server)));
+    for server in [2, 3] {
+        cluster.replace_disk(sid(server));
+    }
     start(&mut cluster, &[2, 3]);
     assert!(serving(&mut cluster, &[2, 3]).is_empty());
     start(&mut cluster, &[1]);
@@ -448,7 +462,9 @@ fn empty_voters_wait_for_a_silent_observer_and_name_it() {
         let observer = voters + 1;
         let members = Ensemble::majority(sids(&ids)).with_observers([sid(observer)]);
         let mut cluster = Cluster::of(members).tuned(|config| config.set_founds_when_all_are_new(true));
-        (1..=observer).for_each(|server| cluster.replace_disk(sid(server)));
+        for server in 1..=observer {
+            cluster.replace_disk(sid(server));
+        }
         start(&mut cluster, &ids);
         assert_eq!(serving(&mut cluster, &ids), [0; 0]);
         let reason = cluster.peer(sid(1)).why_not_serving(cluster.clock()).unwrap().to_string();

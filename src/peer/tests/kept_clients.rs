@@ -40,7 +40,9 @@ fn keeping() -> (Cluster, ClientId) {
 /// Kills a server. The others notice that at once.
 fn kill(cluster: &mut Cluster, server: ServerId) {
     cluster.stop(server);
-    (1..=5).for_each(|other| cluster.input(sid(other), Input::PeerGone(server)));
+    for other in 1..=5 {
+        cluster.input(sid(other), Input::PeerGone(server));
+    }
 }
 
 /// Sends a write that leaves a child of `/n` each time that it is executed.
@@ -178,7 +180,9 @@ fn held_writes_are_limited() {
         config.limits.outstanding_len = 2_000;
     }));
     kill(&mut cluster, LEADER);
-    (0..200).for_each(|_| _ = append(&mut cluster, client, "a"));
+    for _ in 0..200 {
+        _ = append(&mut cluster, client, "a");
+    }
     assert_eq!(closed(&cluster, client), Some(CloseReason::Overloaded));
 }
 
@@ -219,7 +223,9 @@ fn write_is_repeated_only_once() {
 fn denied_write_is_not_repeated_behind_a_later_one() {
     let (mut cluster, client) = keeping();
     // The leader denies the first write and commits the second, but this server hears of neither.
-    [HERE, OTHER].into_iter().for_each(|server| cluster.input(server, Input::DiskFull(true)));
+    for server in [HERE, OTHER] {
+        cluster.input(server, Input::DiskFull(true));
+    }
     cluster.run_for(MOMENT);
     cluster.cut_oneway(LEADER, HERE);
     append(&mut cluster, client, "a");
@@ -247,7 +253,9 @@ fn answers_that_are_deferred_do_not_make_a_committed_write_look_lost() {
     cluster.cut_oneway(OTHER, LEADER);
     for name in ["a", "b", "c"] {
         append(&mut cluster, client, name);
-        (0..300).for_each(|_| _ = cluster.send(client, read(Read::Exists { path: "/n".into() })));
+        for _ in 0..300 {
+            _ = cluster.send(client, read(Read::Exists { path: "/n".into() }));
+        }
     }
     cluster.run_for(MOMENT);
     kill(&mut cluster, LEADER);
@@ -423,7 +431,9 @@ fn promoted_server_keeps_its_clients() {
 #[test]
 fn session_is_resumed_although_all_disks_are_full() {
     let (mut cluster, client) = keeping();
-    [HERE, OTHER, LEADER].into_iter().for_each(|server| cluster.input(server, Input::DiskFull(true)));
+    for server in [HERE, OTHER, LEADER] {
+        cluster.input(server, Input::DiskFull(true));
+    }
     cluster.run_for(MOMENT);
     let moved = abandon_for(&mut cluster, client, OTHER);
     assert_eq!(cluster.ask(moved, write(set("/n", "x"))), Err(ErrorCode::DiskFull.into()));

@@ -82,13 +82,17 @@ fn follower_far_behind_sends_its_clients_away_until_it_has_caught_up() {
 /// The `other` client only keeps its session.
 fn write_to_slow_disks(cluster: &mut Cluster, writer: ClientId, other: ClientId, slow: &[ServerId]) {
     for _ in 0..4 {
-        slow.iter().for_each(|server| cluster.hang_disk(*server));
+        for server in slow.iter() {
+            cluster.hang_disk(*server);
+        }
         for _ in 0..17 {
             cluster.send(writer, write(set("/n", "small")));
             cluster.send(other, Request::Ping);
             cluster.run_for(Duration::from_millis(50));
         }
-        slow.iter().for_each(|server| cluster.release_disk(*server));
+        for server in slow.iter() {
+            cluster.release_disk(*server);
+        }
     }
 }
 
@@ -112,9 +116,13 @@ fn follower_that_loses_ground_gets_a_snapshot_instead_of_holding_the_log() {
     });
     let is_snapshot =
         |event: &PeerEvent| matches!(event, PeerEvent::LearnerSync { mode: SyncMode::Snapshot(_), .. });
-    (0..8).for_each(|_| _ = uneven.write_for_one_sync(5));
+    for _ in 0..8 {
+        _ = uneven.write_for_one_sync(5);
+    }
     assert_eq!(uneven.count(is_snapshot), 0, "it is slow, but keeps up");
-    (0..15).for_each(|_| _ = uneven.write_for_one_sync(30));
+    for _ in 0..15 {
+        _ = uneven.write_for_one_sync(30);
+    }
     assert!(uneven.count(is_snapshot) > 0);
     let slow = uneven.slow;
     let leader = uneven.cluster.leader().unwrap();

@@ -181,7 +181,9 @@ fn loading_peer_describes_its_data_and_ignores_results_that_answer_no_task() {
         assert_eq!(peer.newest_snapshot(), recovered.snapshot);
         let Some(task) = next_read(&mut peer) else { break };
         peer.handle_input(Now::default(), Input::Stored(block_on(perform(&disk, task)).unwrap()));
-        stray.iter().for_each(|done| peer.handle_input(Now::default(), Input::Stored(done.clone())));
+        for done in stray.iter() {
+            peer.handle_input(Now::default(), Input::Stored(done.clone()));
+        }
     }
     assert_eq!(peer.status(Now::default()).unwrap().digest, digest);
 }

@@ -166,7 +166,9 @@ fn server_with_another_state_halts_before_it_saves_it() {
     cluster.run_for(Duration::from_secs(1));
     cluster.events.clear();
     cluster.may_halt = Some(sid(1));
-    (0..12).for_each(|_| _ = add(&mut cluster, client, 1));
+    for _ in 0..12 {
+        _ = add(&mut cluster, client, 1);
+    }
     cluster.run_until("a halt", |c| c.halted.is_some());
     assert!(
         matches!(&cluster.halted, Some(Halt::Machine(MachineError::Diverged { names, .. })) if names == &["sum"])

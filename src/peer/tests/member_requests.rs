@@ -17,10 +17,14 @@ fn repeated_request_succeeds_while_the_first_step_is_not_committed() {
         let mut cluster = Cluster::running(3);
         let clients = [(); 2].map(|()| cluster.connect_admin(sid(3)));
         cluster.run_for(Duration::from_millis(100));
-        (1..=3).for_each(|server| cluster.hang_disk(sid(server)));
+        for server in 1..=3 {
+            cluster.hang_disk(sid(server));
+        }
         let tags = clients.map(|client| cluster.send(client, Request::ChangeMembers(requested.clone())));
         cluster.run_for(Duration::from_millis(10));
-        (1..=3).for_each(|server| cluster.release_disk(sid(server)));
+        for server in 1..=3 {
+            cluster.release_disk(sid(server));
+        }
         cluster.run_for(Duration::from_secs(1));
         for (client, tag) in clients.into_iter().zip(tags) {
             let (_, result) = &cluster.clients[&client].replies[&tag];

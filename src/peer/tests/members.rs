@@ -128,7 +128,9 @@ fn last_member_can_run_standalone_and_forgets_the_removed_ones() {
     let mut cluster = Cluster::running(3);
     let admin = cluster.connect_admin(sid(1));
     change(&mut cluster, admin, MemberChange::remove([sid(2), sid(3)])).unwrap();
-    (1..=3).for_each(|server| cluster.stop(sid(server)));
+    for server in 1..=3 {
+        cluster.stop(sid(server));
+    }
     cluster.lists.insert(sid(1), voter(1));
     let mut cluster = cluster.tuned(|config| config.standalone = true);
     cluster.start(sid(1));

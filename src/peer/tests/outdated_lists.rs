@@ -121,12 +121,16 @@ fn ensemble_shrinks_by_editing_although_one_server_was_edited_only_after_it_grew
     let five = in_network("zk", &[1, 2, 3, 4, 5]);
     let mut cluster = Cluster::of(three.clone()).run();
     cluster.run_for(Duration::from_secs(1));
-    (4..=5).for_each(|server| start_with(&mut cluster, server, five.clone()));
+    for server in 4..=5 {
+        start_with(&mut cluster, server, five.clone());
+    }
     restart_with(&mut cluster, &[3, 2], &five);
     assert_eq!(voters(&cluster, 1), five.voters());
     assert!(differs(&cluster, sid(1)) && !differs(&cluster, sid(2)));
     restart_with(&mut cluster, &[1], &five);
-    (4..=5).for_each(|server| cluster.stop(sid(server)));
+    for server in 4..=5 {
+        cluster.stop(sid(server));
+    }
     restart_with(&mut cluster, &[3, 2, 1], &three);
     assert_eq!(voters(&cluster, 1), three.voters());
 }
@@ -137,15 +141,21 @@ fn ensemble_shrinks_by_editing_although_it_grew_without_some_who_had_agreed() {
     let five = in_network("zk", &[1, 2, 3, 4, 5]);
     let mut cluster = Cluster::of(three.clone()).run();
     cluster.run_for(Duration::from_secs(1));
-    (4..=5).for_each(|server| start_with(&mut cluster, server, five.clone()));
+    for server in 4..=5 {
+        start_with(&mut cluster, server, five.clone());
+    }
     restart_with(&mut cluster, &[1], &five);
     cluster.stop(sid(2));
     cluster.lists.insert(sid(2), five.clone());
     cluster.start(sid(2));
     cluster.run_until("the voters change", |c| voters(c, 3) == five.voters());
-    [1, 5].into_iter().for_each(|server| cluster.stop(sid(server)));
+    for server in [1, 5] {
+        cluster.stop(sid(server));
+    }
     cluster.run_until("the change is complete", |c| c.peer(sid(3)).core.members.next.is_none());
-    [1, 5].into_iter().for_each(|server| cluster.start(sid(server)));
+    for server in [1, 5] {
+        cluster.start(sid(server));
+    }
     restart_with(&mut cluster, &[3], &five);
     restart_with(&mut cluster, &[3, 2, 1], &three);
     assert_eq!(voters(&cluster, 1), three.voters());
@@ -163,15 +173,21 @@ fn ensemble_shrinks_by_editing_although_too_few_that_agreed_were_synced_when_it_
     for (agreeing, other) in [([1, 2], 3), ([3, 2], 1)] {
         let mut cluster = Cluster::of(three.clone()).run();
         cluster.run_for(Duration::from_secs(1));
-        (4..=5).for_each(|server| start_with(&mut cluster, server, own_five(server)));
+        for server in 4..=5 {
+            start_with(&mut cluster, server, own_five(server));
+        }
         restart_with(&mut cluster, &agreeing[..1], &own_five(agreeing[0]));
         start_with(&mut cluster, agreeing[1], own_five(agreeing[1]));
         cluster.run_until("the voters change", |c| voters(c, other) == five.voters());
         let down = [if other == 3 { sid(1) } else { cluster.leader().unwrap() }, sid(5)];
         assert_ne!(down[0], sid(other));
-        down.into_iter().for_each(|server| cluster.stop(server));
+        for server in down {
+            cluster.stop(server);
+        }
         cluster.run_until("the change is complete", |c| c.peer(sid(other)).core.members.next.is_none());
-        down.into_iter().for_each(|server| cluster.start(server));
+        for server in down {
+            cluster.start(server);
+        }
         restart_with(&mut cluster, &[other], &own_five(other));
         restart_with(&mut cluster, &[3, 2, 1], &three);
         assert_eq!(voters(&cluster, 1), three.voters(), "{agreeing:?}");

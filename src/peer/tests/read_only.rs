@@ -138,7 +138,9 @@ fn hand_over_does_not_delay_read_only_mode_if_the_quorum_has_stopped() {
         let mut cluster = cluster().run();
         cluster.run_for(Duration::from_millis(100));
         cluster.stop(sid(2));
-        notified.iter().for_each(|server| cluster.input(sid(*server), Input::PeerGone(sid(2))));
+        for server in notified.iter() {
+            cluster.input(sid(*server), Input::PeerGone(sid(2)));
+        }
         cluster.shut_down(sid(3));
         cluster.run_for(Duration::from_millis(10));
         assert_eq!((cluster.role(sid(1)), cluster.status(sid(1)).serving), (role, false));

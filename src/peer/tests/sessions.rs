@@ -470,7 +470,9 @@ fn answered_heartbeat_guarantees_a_full_session_timeout() {
             sent.push((cluster.now, cluster.send(holder, Request::Heartbeat)));
             cluster.run_for(Duration::from_millis(250));
         };
-        (0..40).for_each(|_| beat(&mut cluster));
+        for _ in 0..40 {
+            beat(&mut cluster);
+        }
         cluster.isolate(server);
         let cut = cluster.now;
         while cluster.peer(rival).state().unwrap().tree.lookup(lock.as_str()).is_some() {

@@ -99,7 +99,9 @@ fn starter_saves_and_voters_hash_and_other_observers_do_nothing() {
 #[test]
 fn rollout_saves_one_snapshot_on_each_server() {
     let mut cluster = fleet(with::<Small>, 3);
-    (1..=5).for_each(|server| roll(&mut cluster, server, with::<Small>));
+    for server in 1..=5 {
+        roll(&mut cluster, server, with::<Small>);
+    }
     assert_eq!(saved(&cluster), [1; 5]);
 }
 

@@ -76,7 +76,9 @@ impl Player {
         let mut answer = None;
         match words[..] {
             ["start", ref servers @ ..] => {
-                servers.iter().for_each(|server| self.cluster.start(server_of(server)))
+                for server in servers.iter() {
+                    self.cluster.start(server_of(server));
+                }
             }
             ["stop", server] => self.cluster.stop(server_of(server)),
             ["isolate", server] => self.cluster.isolate(server_of(server)),
@@ -167,8 +169,10 @@ impl Player {
     /// Writes the messages, events and replies since the last command.
     fn write_new_events(&mut self, out: &mut String) {
         let messages = self.cluster.record.messages.replace(Vec::new()).unwrap_or_default();
-        for message in messages.iter().filter(|_| !self.quiet) {
-            writeln!(out, "    {message}").unwrap();
+        if !self.quiet {
+            for message in messages.iter() {
+                writeln!(out, "    {message}").unwrap();
+            }
         }
         for (server, event) in std::mem::take(&mut self.cluster.events) {
             if let Some(event) = describe_event(&event) {

@@ -83,7 +83,9 @@ impl Router {
     pub fn route(&self, key: impl AsRef<[u8]>) -> Route {
         let number = self.shards.shard_of(key);
         let client = &self.shards.client;
-        let other = self.owner(number).filter(|_| client.has_lease());
+        // The read warns if the session has ended, so it does not depend on the lease.
+        let owner = self.owner(number);
+        let other = if client.has_lease() { owner } else { None };
         let local = self.shards.local.lock();
         match local.owned.get(&number) {
             Some(shard) if shard.stays() => Route::Mine(shard.for_request()),
@@ -127,8 +129,10 @@ impl Router {
     #[must_use]
     pub fn owner(&self, shard: u32) -> Option<String> {
         let node = self.owners.get(self.path.child(&shard.to_string()).as_str());
-        let node = node.filter(|_| !self.shards.client.state().is_final())?;
-        Some(String::from_utf8_lossy(&node.bytes()).into_owned())
+        if self.shards.client.state().is_final() {
+            return None;
+        }
+        Some(String::from_utf8_lossy(&node?.bytes()).into_owned())
     }
 
     /// Returns whether the copy [is synced](Mirror::is_synced).

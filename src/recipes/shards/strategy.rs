@@ -19,14 +19,18 @@ fn balance_by(members: &[String], owners: &[Option<usize>], rank: impl Fn(&Strin
     let Some(share) = owners.len().checked_div(members.len()) else { return Vec::new() };
     let mut counts = vec![0_usize; members.len()];
     for owner in owners.iter().flatten() {
-        counts.get_mut(*owner).into_iter().for_each(|count| *count += 1);
+        if let Some(count) = counts.get_mut(*owner) {
+            *count += 1;
+        }
     }
     // The remainder goes to those that have the most already.
     let mut ranking: Vec<_> = (0..members.len()).collect();
     ranking.sort_by_key(|member| (Reverse(counts.get(*member)), members.get(*member).map(&rank)));
     let mut room = vec![share; members.len()];
     for member in ranking.into_iter().take(owners.len() % members.len()) {
-        room.get_mut(member).into_iter().for_each(|room| *room += 1);
+        if let Some(room) = room.get_mut(member) {
+            *room += 1;
+        }
     }
     let mut keep = |owner: usize| {
         let room = room.get_mut(owner)?;
@@ -46,7 +50,9 @@ mod tests {
 
     fn counts(members: usize, owners: impl Iterator<Item = usize>) -> Vec<usize> {
         let mut counts = vec![0; members];
-        owners.for_each(|owner| counts[owner] += 1);
+        for owner in owners {
+            counts[owner] += 1;
+        }
         counts
     }
 

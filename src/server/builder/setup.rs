@@ -101,7 +101,9 @@ impl Members {
         let Some((own, mut addresses)) = builder.members.clone() else { return Ok(Self::Seeds) };
         // To the application's own transport or streams, an address can be any text.
         if builder.transport.is_none() && builder.streams.as_ref().is_none_or(|streams| streams.is_http) {
-            addresses.values_mut().for_each(|address| *address = address.trim().to_owned());
+            for address in addresses.values_mut() {
+                *address = address.trim().to_owned();
+            }
         }
         let cluster = builder.cluster.unwrap_or(ClusterId::new(1));
         Ok(Self::List(MemberList { cluster, own, addresses, observers: builder.observers.clone() }))
@@ -237,7 +239,9 @@ fn node_settings(builder: &mut ServerBuilder, members: &Members) -> Result<NodeC
     let mut node = builder.config.clone().unwrap_or_else(defaults);
     let given = node.peer.chosen_founders.take();
     let waited = node.peer.founding.waits_for_sync;
-    builder.edits.drain(..).for_each(|edit| edit(&mut node));
+    for edit in builder.edits.drain(..) {
+        edit(&mut node);
+    }
     let PeerConfig { founding, chosen_founders: chosen, .. } = &mut node.peer;
     if given == Some(Founders::Nobody) && *chosen == Some(Founders::AllVoters) {
         return Err(conflict("may_found(true)", "set_founds_when_all_are_new(false)"));

@@ -104,7 +104,11 @@ impl Driver {
         };
         tokio::select! {
             biased;
-            Some(input) = self.tasks.next() => input.into_iter().for_each(|input| shared.feed(input)),
+            Some(input) = self.tasks.next() => {
+                if let Some(input) = input {
+                    shared.feed(input);
+                }
+            }
             () = shared.was_fed.notified() => {}
             () = timer => {
                 let mut autopilot = shared.autopilot.lock();

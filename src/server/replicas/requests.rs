@@ -25,8 +25,11 @@ pub(super) async fn read(client: &Client, cluster: ClusterId) -> Result<Option<S
     let (rules, rules_version) = read_rules(client, cluster).await?;
     let version = config.stat.mzxid;
     let is_unchanged = client.get(CONFIG).await?.stat.mzxid == version;
-    let members =
-        Ensemble::from_stored(&String::from_utf8_lossy(&config.bytes())).ok().filter(|_| is_unchanged);
+    let members = if is_unchanged {
+        Ensemble::from_stored(&String::from_utf8_lossy(&config.bytes())).ok()
+    } else {
+        None
+    };
     Ok(members.map(|members| Stored { members: to_list(&members), version, rules, rules_version }))
 }
 

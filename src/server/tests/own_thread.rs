@@ -40,7 +40,9 @@ fn replicas_with_seeds_and_a_secret_need_no_tokio_runtime() {
     assert_eq!(servers[0].client().unwrap_err(), ClientError::NoRuntime);
     write(&servers[0]);
     block_on(servers[0].set_voters(3)).unwrap();
-    servers.into_iter().for_each(|server| block_on(server.stop()));
+    for server in servers {
+        block_on(server.stop());
+    }
 }
 
 #[cfg(feature = "http-no-provider")]

@@ -128,9 +128,15 @@ impl Storage for Journal {
             Some(Bug::ResetKeepsLaterEntries) => found.log.extend(kept),
             Some(Bug::ForgetsDiskIds) => found.membership.disks.clear(),
             Some(Bug::ForgetsLeaderships) => {
-                found.log.iter_mut().for_each(|it| it.leadership = LeadershipId::new(1))
+                for it in found.log.iter_mut() {
+                    it.leadership = LeadershipId::new(1);
+                }
             }
-            Some(Bug::CutsLongEntries) => found.log.iter_mut().for_each(|it| it.payload.truncate(1 << 20)),
+            Some(Bug::CutsLongEntries) => {
+                for it in found.log.iter_mut() {
+                    it.payload.truncate(1 << 20);
+                }
+            }
             Some(Bug::ScansOnePage) => found.log.truncate(1_000),
             Some(Bug::SortsByLittleEndianKeys) => {
                 found.log.sort_by_key(|it| (it.zxid.epoch(), it.zxid.counter().to_le_bytes()));
@@ -193,7 +199,11 @@ impl Storage for Journal {
     }
 
     async fn acknowledged(&self) -> Option<Bytes> {
-        self.disk.lock().acknowledged.clone().filter(|_| self.bug != Some(Bug::ForgetsAcknowledgements))
+        if self.bug != Some(Bug::ForgetsAcknowledgements) {
+            self.disk.lock().acknowledged.clone()
+        } else {
+            None
+        }
     }
 
     async fn save_last_stop(&self, record: Bytes) -> Result<(), StorageError> {
@@ -214,7 +224,9 @@ fn outcomes(bug: Option<Bug>) -> Vec<Outcome> {
 #[test]
 fn correct_storage_passes_and_only_a_whole_harness_runs_all_cases() {
     let all = outcomes(None);
-    all.iter().for_each(|outcome| assert_eq!(outcome.result, Ok(()), "{}", outcome.case));
+    for outcome in all.iter() {
+        assert_eq!(outcome.result, Ok(()), "{}", outcome.case);
+    }
     let some = block_on(run(&|| {
         let storage = MemoryStorage::with_lost_data();
         Box::new(move || Box::new(storage.clone()) as Box<dyn Storage>)

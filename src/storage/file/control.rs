@@ -284,7 +284,9 @@ mod tests {
         let mut written = ControlFile::create(Arc::clone(&file), &control).unwrap();
         control.membership.voters = VoterList::equal([control.server]);
         written.write(&control).unwrap();
-        written.members.copies().for_each(|at| file.write_at(at, b"damage").unwrap());
+        for at in written.members.copies() {
+            file.write_at(at, b"damage").unwrap();
+        }
 
         let Ok(LoadedControl::MaybeOutdated(Some(first))) = ControlFile::load(Arc::clone(&file)) else {
             panic!("the damage was not found");

@@ -185,7 +185,9 @@ impl Core {
     /// Keeps only the newest snapshot and the log after it. Then recreates the reserve file if there is enough space.
     pub(super) fn free_space(&self) -> Result<(), StorageError> {
         let index = self.index()?;
-        if let Some(log) = self.log.lock().as_mut().filter(|_| self.is_full()) {
+        if let Some(log) = self.log.lock().as_mut()
+            && self.is_full()
+        {
             self.check()?;
             self.poison_on_error(log.roll_for_space())?;
         }
@@ -213,7 +215,10 @@ impl Core {
     /// disk space gradually if `pace` is given, otherwise at once.
     pub(super) fn purge(&self, zxid: Zxid, pace: Option<&Pace>) -> Result<(), StorageError> {
         let removed = self.purge_to(zxid, self.options.snapshots_kept)?;
-        let Some(pace) = pace.filter(|_| !removed.is_empty()) else { return Ok(()) };
+        if removed.is_empty() {
+            return Ok(());
+        }
+        let Some(pace) = pace else { return Ok(()) };
         // Without the sync, a power cut could bring back a removed file after it has been partly truncated.
         let synced = self.fs.sync_dir().map_err(io_error(|| format!("syncing {}", self.location())));
         self.poison_on_read_error(synced)?;
@@ -255,7 +260,7 @@ impl Core {
             let newest = kept.first().copied();
             kept.retain(|at| outline.has_snapshot(*at) && outline.contains(*at));
             // Purge nothing if the newest snapshot was removed: only that snapshot was certain to be intact.
-            kept.last().copied().filter(|_| kept.first().copied() == newest)
+            if kept.first().copied() == newest { kept.last().copied() } else { None }
         };
         let Some(oldest) = oldest else { return Ok(Vec::new()) };
         *self.verified.lock() = kept;

@@ -283,7 +283,9 @@ impl Log {
             let removed: Vec<u64> = index.segments.drain(kept + 1..).map(|segment| segment.number).collect();
             let last = index.segments.last().cloned();
             // A check of this segment that runs now would take the truncation for damage.
-            index.segments.last_mut().into_iter().for_each(|segment| segment.unchecked_to = None);
+            if let Some(segment) = index.segments.last_mut() {
+                segment.unchecked_to = None;
+            }
             (kept, last, removed)
         };
         let Some(segment) = last else {

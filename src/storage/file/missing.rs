@@ -120,7 +120,9 @@ mod tests {
             block_on(storage.recover()).unwrap();
             let mut store = Self { storage, dir, last: 0 };
             store.write(LogOp::AcceptedEpoch(Epoch::new(1)));
-            (0..3).for_each(|_| store.advance());
+            for _ in 0..3 {
+                store.advance();
+            }
             store.append();
             store
         }
@@ -198,7 +200,11 @@ mod tests {
         let mut store = Store::new();
         let core = Arc::clone(&store.storage.core);
         std::thread::scope(|scope| {
-            let purges = scope.spawn(|| (0..40).for_each(|_| store.advance()));
+            let purges = scope.spawn(|| {
+                for _ in 0..40 {
+                    store.advance();
+                }
+            });
             while !purges.is_finished() {
                 assert!(!core.lacks_files());
             }

@@ -372,7 +372,11 @@ impl Threads {
             let (sender, jobs) = mpsc::channel::<Job>();
             thread::Builder::new()
                 .name(name.to_owned())
-                .spawn(move || jobs.into_iter().for_each(|job| job()))
+                .spawn(move || {
+                    for job in jobs {
+                        job();
+                    }
+                })
                 .map_err(io_error(|| format!("starting the thread {name}")))?;
             Ok(sender)
         };

@@ -309,8 +309,8 @@ impl Recovery<'_> {
         };
         let snapshots = self.complete_snapshots(files, 1)?;
         let newest = snapshots.last().copied();
-        let mut survey =
-            with(&snapshots, newest.filter(|_| control.truncating.is_none()).unwrap_or_default())?;
+        let start = if control.truncating.is_none() { newest } else { None };
+        let mut survey = with(&snapshots, start.unwrap_or_default())?;
         let is_sound = survey.problem.is_none() && survey.outline.newest_snapshot() == newest;
         if !is_sound && survey.segments.iter().any(|segment| segment.unchecked_to.is_some()) {
             survey = with(&snapshots, Zxid::ZERO)?;

@@ -198,7 +198,9 @@ impl Survey {
         let snapshots: Vec<Zxid> = self.outline.snapshots().collect();
         let start = snapshots.last().copied().unwrap_or_default();
         *self = Self { outline: Outline::starting_at(start), ..Self::default() };
-        snapshots.into_iter().for_each(|at| self.outline.add_snapshot(at));
+        for at in snapshots {
+            self.outline.add_snapshot(at);
+        }
         self.outline.add_committed(start);
     }
 
@@ -324,7 +326,10 @@ impl Surveyor<'_> {
     fn check_tail(&mut self) -> std::io::Result<()> {
         let at_truncation = self.is_at_truncation();
         let survey = &mut self.survey;
-        let Some(last) = survey.segments.last().filter(|_| survey.problem.is_none()) else { return Ok(()) };
+        if survey.problem.is_some() {
+            return Ok(());
+        }
+        let Some(last) = survey.segments.last() else { return Ok(()) };
         if at_truncation {
             survey.cut = true;
             return Ok(());

@@ -35,7 +35,7 @@ pub(super) fn put_start(bytes: &mut Vec<u8>, kind: [u8; 7]) {
 /// that this program does not read.
 pub(super) fn strip_start(bytes: &[u8], kind: [u8; 7]) -> Option<&[u8]> {
     let is_readable = version(bytes).is_some_and(|version| READABLE.contains(version));
-    bytes.get(START_LEN..).filter(|_| is_readable && bytes.starts_with(&kind))
+    if is_readable && bytes.starts_with(&kind) { bytes.get(START_LEN..) } else { None }
 }
 
 /// Returns the version of a file of any kind, or `None` if its prefix is damaged.

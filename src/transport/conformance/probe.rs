@@ -54,7 +54,9 @@ impl Probe {
     }
 
     pub(super) fn send(&self, label: Label, frame: &Bytes, times: usize) {
-        (0..times).for_each(|_| self.transport.send(label.to, label.lane, frame.clone()));
+        for _ in 0..times {
+            self.transport.send(label.to, label.lane, frame.clone());
+        }
     }
 
     /// Returns the next frame that has arrived, if there is one.
@@ -71,7 +73,9 @@ impl Probe {
 
     /// Like `poll`, without waiting for a wake.
     pub(super) fn poll_unwoken(&self) -> Result<Option<Label>, Violation> {
-        self.receiving.lock().iter().for_each(|receiving| receiving.woken.wake_by_ref());
+        if let Some(receiving) = &*self.receiving.lock() {
+            receiving.woken.wake_by_ref();
+        }
         self.poll()
     }
 

@@ -86,12 +86,12 @@ pub(super) fn is_for_host(der: &CertificateDer<'_>, is_constrained: bool, host: 
 fn matches(name: &str, host: &str) -> bool {
     let name = name.to_ascii_lowercase();
     let host = host.to_ascii_lowercase();
-    match name.split_once('*').filter(|_| host.parse::<IpAddr>().is_err()) {
-        Some((start, end)) => host
+    match name.split_once('*') {
+        Some((start, end)) if host.parse::<IpAddr>().is_err() => host
             .strip_prefix(start)
             .and_then(|rest| rest.strip_suffix(end))
             .is_some_and(|rest| !rest.contains('.')),
-        None => name == host,
+        _ => name == host,
     }
 }
 
@@ -108,7 +108,7 @@ fn dns_names(der: &CertificateDer<'_>) -> Vec<String> {
 /// As in Java, the common name counts only if there are no others.
 fn common_name(der: &CertificateDer<'_>) -> Option<String> {
     let parsed = Certificate::parse(der)?;
-    parsed.common_name().filter(|_| parsed.dns_names().is_some_and(|names| names.is_empty()))
+    if parsed.dns_names().is_some_and(|names| names.is_empty()) { parsed.common_name() } else { None }
 }
 
 fn host(address: &str) -> &str {

@@ -128,7 +128,10 @@ pub(crate) fn listen_address(address: &str) -> Option<SocketAddr> {
     let parts @ AddressParts { host, .. } = AddressParts::of(address);
     // A malformed IP address must not pass as a host name.
     let is_name = !host.is_empty() && !host.contains([':', '[', ']']);
-    let port = parts.port_number().filter(|_| is_name)?;
+    if !is_name {
+        return None;
+    }
+    let port = parts.port_number()?;
     let ip = if host == "localhost" { Ipv4Addr::LOCALHOST } else { Ipv4Addr::UNSPECIFIED };
     Some((ip, port).into())
 }

@@ -89,7 +89,10 @@ impl Tls {
 
     /// Returns which secret the other side of an incoming connection has, or `None` if there are certificates.
     pub(super) fn visitor_rank(&self, identity: &PeerCertificate) -> Option<Rank> {
-        let key = identity.certificate.as_ref().filter(|_| self.names.is_none())?;
+        if self.names.is_some() {
+            return None;
+        }
+        let key = identity.certificate.as_ref()?;
         Some(if self.workers.iter().any(|worker| **key == **worker) { Rank::Worker } else { Rank::Operator })
     }
 

@@ -182,7 +182,9 @@ impl Model {
                     permitted(caller, &self.nodes[inner].acl, Permissions::DELETE)?;
                 }
                 gone.reverse();
-                gone.iter().for_each(|path| self.drop(path, zxid));
+                for path in gone.iter() {
+                    self.drop(path, zxid);
+                }
                 Ok(WriteResult::TreeDeleted { count: gone.len() as u32 })
             }
             Write::SetData { path, data, expected } => {

@@ -227,7 +227,9 @@ proptest! {
             Step::Close(session) => drop(leader.close(*session)),
             Step::Reap | Step::Read(..) => {}
         };
-        before.iter().for_each(|step| act(&mut leader, step));
+        for step in &before {
+            act(&mut leader, step);
+        }
         let (digest, expected) = (leader.tree.digest(), contents(&leader.tree));
         leader.tree.begin_snapshot();
         let mut bytes = BytesMut::new();

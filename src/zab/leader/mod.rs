@@ -489,6 +489,8 @@ impl Leader {
         change(&mut self.next_tick);
         self.progress.each_time(&mut change);
         self.requests.each_time(&mut change);
-        self.learners.values_mut().for_each(|learner| learner.each_time(&mut change));
+        for learner in self.learners.values_mut() {
+            learner.each_time(&mut change);
+        }
     }
 }

@@ -54,9 +54,13 @@ impl Progress {
     /// Applies `change` to every stored time.
     pub(super) fn each_time(&mut self, mut change: impl FnMut(&mut Time)) {
         change(&mut self.advanced);
-        self.lacks_quorum_since.iter_mut().for_each(&mut change);
+        if let Some(time) = &mut self.lacks_quorum_since {
+            change(time);
+        }
         for Attendance { heard, followed, .. } in self.attendance.values_mut() {
-            heard.iter_mut().chain(followed).for_each(&mut change);
+            for time in heard.iter_mut().chain(followed) {
+                change(time);
+            }
         }
     }
 

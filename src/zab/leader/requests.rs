@@ -26,8 +26,10 @@ pub(super) struct RequestPace {
 
 impl RequestPace {
     /// Applies `change` to every stored time.
-    pub(super) fn each_time(&mut self, change: impl FnMut(&mut Time)) {
-        self.processed_at.iter_mut().for_each(change);
+    pub(super) fn each_time(&mut self, mut change: impl FnMut(&mut Time)) {
+        if let Some(time) = &mut self.processed_at {
+            change(time);
+        }
     }
 }
 

@@ -180,8 +180,10 @@ impl SyncState {
     }
 
     /// Applies `change` to every stored time.
-    pub(super) fn each_time(&mut self, change: impl FnMut(&mut Time)) {
-        self.behind_since.iter_mut().for_each(change);
+    pub(super) fn each_time(&mut self, mut change: impl FnMut(&mut Time)) {
+        if let Some(time) = &mut self.behind_since {
+            change(time);
+        }
     }
 
     pub(super) const fn phase(&self) -> &SyncPhase {

@@ -108,8 +108,10 @@ impl Deadlines {
     }
 
     /// Applies `change` to every stored time.
-    pub(super) fn each_time(&mut self, change: impl FnMut(&mut Time)) {
-        [&mut self.heard, &mut self.joining_since, &mut self.retry_at].into_iter().for_each(change);
+    pub(super) fn each_time(&mut self, mut change: impl FnMut(&mut Time)) {
+        change(&mut self.heard);
+        change(&mut self.joining_since);
+        change(&mut self.retry_at);
     }
 
     pub(super) const fn heard(&self) -> Time {

@@ -154,8 +154,10 @@ impl Copies {
     }
 
     /// Applies `change` to every stored time.
-    pub(super) fn each_time(&mut self, change: impl FnMut(&mut Time)) {
-        self.losses.values_mut().map(|loss| &mut loss.since).for_each(change);
+    pub(super) fn each_time(&mut self, mut change: impl FnMut(&mut Time)) {
+        for loss in self.losses.values_mut() {
+            change(&mut loss.since);
+        }
     }
 
     /// Returns the mark behind the last repetition, while a repeated message is in flight.

@@ -86,7 +86,9 @@ impl<N: FnMut(&ZabMessage) -> Vec<u64>> Pair<N> {
             for message in self.flying.remove(&self.now).unwrap_or_default() {
                 self.arrive(message, &mut outbox)?;
             }
-            outbox.iter().for_each(|message| self.transmit(message));
+            for message in outbox.iter() {
+                self.transmit(message);
+            }
         }
         Ok(())
     }
@@ -158,7 +160,9 @@ fn slow_link_repeats_only_what_was_lost_and_only_once() {
         Lane::Bulk => vec![5_000],
         Lane::Urgent => vec![1],
     });
-    (0..10).for_each(|_| pair.send(10_000));
+    for _ in 0..10 {
+        pair.send(10_000);
+    }
     pair.run(20_000).unwrap();
     assert_eq!((pair.received.len(), pair.transmissions), (10, 11));
 }
@@ -172,7 +176,9 @@ fn large_messages_that_small_ones_overtake_break_no_link() {
             Body::Forward { .. } => vec![millis as u64],
             _ => vec![1],
         });
-        (0..count).for_each(|_| pair.send(len));
+        for _ in 0..count {
+            pair.send(len);
+        }
         assert_eq!(pair.run(millis as u64), Ok(()), "{count} messages of {len} bytes");
         assert_eq!(pair.received.len(), count);
     }
@@ -201,7 +207,9 @@ fn request(sender: &LinkEnd, gaps: &[(u64, u64)], mark: u64) -> Result<usize, Br
 fn lost_window_is_repeated_in_parts() {
     let mut lost = 0..16;
     let mut pair = Pair::new(|_| if lost.next().is_some() { vec![] } else { vec![1] });
-    (0..17).for_each(|_| pair.send(256 << 10));
+    for _ in 0..17 {
+        pair.send(256 << 10);
+    }
     assert_eq!(request(&pair.sender, &[(2, 17)], 0), Ok(3), "two messages and a mark");
     pair.run(HEARTBEAT_MILLIS / 2).unwrap();
     assert_eq!(pair.received.len(), 17);
@@ -210,7 +218,9 @@ fn lost_window_is_repeated_in_parts() {
 #[test]
 fn invalid_request_breaks_the_link() {
     let mut sender = link();
-    (0..10).for_each(|_| _ = sender.numbered(Time::ZERO, Body::Reset));
+    for _ in 0..10 {
+        _ = sender.numbered(Time::ZERO, Body::Reset);
+    }
     sender.acknowledge(Time::ZERO, 2);
     assert_eq!(request(&sender, &[(0, 3), (3, 3), (10, 10)], 0), Ok(3), "two messages and a mark");
     let invalid: [&[_]; 5] = [&[(11, 11)], &[(0, u64::MAX)], &[(5, 4)], &[(3, 9), (3, 9)], &[(3, 3); 65]];
@@ -226,7 +236,9 @@ fn invalid_request_breaks_the_link() {
 fn sender_without_heartbeats_keeps_only_its_newest_messages() {
     for (body, kept) in [(Body::Reset, MAX_MESSAGES), (forward(vec![0; 1 << 20]), 15)] {
         let mut sender = link();
-        (0..=kept).for_each(|_| _ = sender.numbered(Time::ZERO, body.clone()));
+        for _ in 0..=kept {
+            _ = sender.numbered(Time::ZERO, body.clone());
+        }
         assert_eq!(request(&sender, &[(1, 1)], 0), Err(Broken::Outgoing));
         assert_eq!(request(&sender, &[(2, 2)], 0), Ok(2));
     }

@@ -65,7 +65,9 @@ fn leader(history: &[Zxid], snapshot: usize, purged: usize) -> History {
 
 fn lineage(history: &[Zxid]) -> Lineage {
     let mut lineage = Lineage::default();
-    history.iter().for_each(|zxid| lineage.push(EntryId { zxid: *zxid, leadership: LeadershipId::new(1) }));
+    for zxid in history.iter() {
+        lineage.push(EntryId { zxid: *zxid, leadership: LeadershipId::new(1) });
+    }
     lineage
 }
 

@@ -145,7 +145,9 @@ fn reply_precedes_the_commits_of_a_later_uptodate() {
     net.until("the entry is committed", |net| net.zab(1).committed() == before);
     net.zab(1).reply(sid(2), Bytes::from_static(b"denied"));
     net.commit(1, 1, &[1, 3]);
-    late_ack.into_iter().for_each(|message| net.inject(sid(2), sid(1), message));
+    for message in late_ack {
+        net.inject(sid(2), sid(1), message);
+    }
     net.run(Duration::from_millis(20));
     net.sync_all(2);
     assert_eq!(net.server(2).replies, [(before, Bytes::from_static(b"denied"))]);

@@ -464,7 +464,9 @@ impl Net {
     pub(super) fn delay_write(&mut self, number: u64, is: impl Fn(&LogOp) -> bool) {
         self.until("the write starts", |net| net.server(number).writes.iter().any(|(.., op)| is(op)));
         let late = self.now + Duration::from_millis(300);
-        self.server(number).writes.iter_mut().for_each(|write| write.0 = late);
+        for write in self.server(number).writes.iter_mut() {
+            write.0 = late;
+        }
     }
 
     /// Removes and returns the messages in flight from one server to another.
@@ -490,7 +492,9 @@ impl Net {
         let server = self.server(number);
         let writes = std::mem::take(&mut server.writes);
         let last = writes.back().expect("at least one write is in progress").1;
-        writes.into_iter().for_each(|(.., op)| server.disk.apply(op));
+        for (.., op) in writes {
+            server.disk.apply(op);
+        }
         self.zab(number).handle_persisted(now, last);
         self.drain(number);
     }

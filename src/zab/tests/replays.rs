@@ -89,7 +89,9 @@ fn answers_to_an_earlier_bid_on_the_same_link_confirm_nothing() {
     net.drain(1);
     let pongs: Vec<_> = old.into_iter().filter(|sent| matches!(sent.body, Body::Pong { .. })).collect();
     assert!(pongs.len() > 4);
-    pongs.into_iter().for_each(|pong| net.inject(sid(2), sid(1), pong));
+    for pong in pongs {
+        net.inject(sid(2), sid(1), pong);
+    }
     net.run(Duration::from_millis(2));
     assert_eq!(net.server(1).confirmed, []);
 }

@@ -13,7 +13,9 @@ fn after_a_slow_write() -> (Net, Duration) {
     net.disk_delay = Duration::from_secs(20);
     net.propose(1, 1);
     net.run(Duration::from_millis(50));
-    [3, 2, 1].into_iter().for_each(|server| net.step_down(server));
+    for server in [3, 2, 1] {
+        net.step_down(server);
+    }
     net.run(Duration::from_secs(41));
     let timeout = net.server(1).config.init_timeout;
     (net, timeout * 2)

@@ -139,9 +139,9 @@ pub(super) async fn retry_that_is_not_idempotent(stage: Stage, index: usize, cli
 
 pub(super) async fn jobs_are_unique(_: Stage, client: Client) -> Outcome {
     let (jobs, mut seen) = (client.children("/jobs").await?, BTreeSet::new());
-    jobs.names
-        .iter()
-        .for_each(|job| assert!(seen.insert(job.split('-').next()), "{job} is one job too many"));
+    for job in jobs.names.iter() {
+        assert!(seen.insert(job.split('-').next()), "{job} is one job too many");
+    }
     Ok(())
 }
 
@@ -227,8 +227,9 @@ pub(super) async fn position_saved_before_the_work(stage: Stage, index: usize, c
 }
 
 pub(super) async fn no_job_was_skipped(stage: Stage, client: Client) -> Outcome {
-    (0..number(&client.get("/n").await?))
-        .for_each(|job| assert!(stage.outside().seen.contains(&job), "job {job} is not done"));
+    for job in 0..number(&client.get("/n").await?) {
+        assert!(stage.outside().seen.contains(&job), "job {job} is not done");
+    }
     Ok(())
 }
 

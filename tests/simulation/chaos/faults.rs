@@ -82,7 +82,9 @@ fn chaos_waits_for_a_restarted_host_that_is_slow_to_start_its_server() {
 fn faults_after_an_expiry_do_not_use_up_the_time_limit() {
     let config = WorldConfig { time_limit: Duration::from_secs(26), ..WorldConfig::default() };
     check_with(0..10, &config, async |world: World| {
-        (0..3).for_each(|_| world.process().spawn_worker(idle));
+        for _ in 0..3 {
+            world.process().spawn_worker(idle);
+        }
         world.chaos(CHAOS).await;
         world.sometimes("the chaos outlasts the limit", world.now().since(Time::ZERO) > config.time_limit);
     });
@@ -91,7 +93,9 @@ fn faults_after_an_expiry_do_not_use_up_the_time_limit() {
 #[test]
 fn client_of_the_test_is_spared_after_the_duration() {
     check(0..10, async |world: World| {
-        (0..3).for_each(|_| world.process().spawn_worker(idle));
+        for _ in 0..3 {
+            world.process().spawn_worker(idle);
+        }
         let chaos = pin!(world.chaos(CHAOS));
         let last_checks = pin!(async {
             world.sleep(CHAOS).await;
@@ -108,7 +112,9 @@ fn client_of_the_test_is_spared_after_the_duration() {
 #[test]
 fn chaos_that_nobody_awaits_injects_nothing_after_its_duration() {
     check(0..3, async |world: World| {
-        (0..3).for_each(|_| world.process().spawn_worker(idle));
+        for _ in 0..3 {
+            world.process().spawn_worker(idle);
+        }
         world.timeout(CHAOS, world.chaos(CHAOS)).await;
         let faults = world.counters().faults["chaos"];
         world.sleep(2 * CHAOS).await;

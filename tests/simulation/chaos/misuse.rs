@@ -123,7 +123,9 @@ fn start_server(world: &World, id: u64, has_seeds: bool, address_of: fn(u64) -> 
 fn service_that_never_has_a_quorum_fails_whether_the_test_ends_or_waits() {
     for (has_seeds, waits) in [(true, false), (false, true)] {
         let test = async |world: &World| {
-            (1..=3).for_each(|id| start_server(world, id, has_seeds, |id| format!("127.0.0.1:710{id}")));
+            for id in 1..=3 {
+                start_server(world, id, has_seeds, |id| format!("127.0.0.1:710{id}"));
+            }
             world.chaos(Duration::from_secs(1)).await;
             if waits {
                 world.leading_host().await;
@@ -137,7 +139,9 @@ fn service_that_never_has_a_quorum_fails_whether_the_test_ends_or_waits() {
 fn quorum_may_be_completed_after_the_chaos() {
     let test = async |world: &World| {
         let start = |id| start_server(world, id, true, |id| format!("s{id}.app:7100"));
-        (1..=2).for_each(start);
+        for number in 1..=2 {
+            start(number);
+        }
         world.chaos(Duration::from_secs(1)).await;
         start(3);
         world.leading_host().await;

@@ -159,7 +159,9 @@ fn page_of_hosts_has_their_names_calls_messages_faults_and_notes() {
     let hosts = ["a.app", "b.app", "c.app"].map(|name| world.host(name, main));
     world.run_for(Duration::from_secs(2)).unwrap();
     world.trace().note(world.now(), Actor::World, "note", &[], || "the test ends".to_owned());
-    hosts.iter().for_each(|host| host.crash());
+    for host in hosts.iter() {
+        host.crash();
+    }
     let html = Page::of(&world, None).to_string();
     world.end();
     let json = html.split_once(r#"id="data">"#).unwrap().1.split_once("</script>").unwrap().0;

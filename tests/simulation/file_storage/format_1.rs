@@ -47,7 +47,9 @@ fn fixture(folder: &str) -> Files {
 
 fn disk_with(files: &Files) -> SimDisk {
     let disk = SimDisk::new();
-    files.iter().for_each(|(name, bytes)| disk.put_file(name, bytes));
+    for (name, bytes) in files.iter() {
+        disk.put_file(name, bytes);
+    }
     disk
 }
 

@@ -99,8 +99,12 @@ fn a_log_that_is_older_than_the_snapshots_is_refused_and_nothing_is_removed() {
     storage.save(zxid(1, 20), &[20; 300]).unwrap();
     storage.save(zxid(1, 40), &[40; 300]).unwrap();
     drop(storage);
-    disk.files().iter().filter(|name| of_log(name)).for_each(|name| disk.lose_file(name));
-    copy.iter().for_each(|(name, bytes)| disk.put_file(name, bytes));
+    for name in disk.files().iter().filter(|name| of_log(name)) {
+        disk.lose_file(name);
+    }
+    for (name, bytes) in copy.iter() {
+        disk.put_file(name, bytes);
+    }
     let before = disk.files();
     let error = Driver::open_with(&disk, options()).err().unwrap();
     let expected = ("snapshot-0000000100000028".to_owned(), zxid(1, 5), zxid(1, 40));
@@ -127,7 +131,9 @@ fn interrupted_snapshot_installation_is_not_taken_for_an_older_log() {
     storage.append(entries(1, 1..=5, 100)).unwrap();
     storage.save(zxid(3, 9), &[9; 300]).unwrap();
     let before = SimDisk::new();
-    disk.files().iter().for_each(|name| before.put_file(name, &disk.contents(name).unwrap()));
+    for name in disk.files().iter() {
+        before.put_file(name, &disk.contents(name).unwrap());
+    }
     storage.write(vec![LogOp::ResetTo(zxid(3, 9))]).unwrap();
     drop(storage);
     let (_, found) = Driver::open(&before);
@@ -196,7 +202,9 @@ fn snapshots_without_their_log_are_refused_with_the_likely_cause() {
     storage.append(entries(1, 1..=5, 100)).unwrap();
     storage.save(zxid(1, 5), &[5; 300]).unwrap();
     drop(storage);
-    disk.files().iter().filter(|name| !name.starts_with("snapshot")).for_each(|name| disk.lose_file(name));
+    for name in disk.files().iter().filter(|name| !name.starts_with("snapshot")) {
+        disk.lose_file(name);
+    }
     let error = Driver::open_with(&disk, options()).err().unwrap();
     assert!(
         matches!(error, StorageError::LogMissing { .. }) && error.to_string().contains("dataLogDir"),
@@ -210,7 +218,9 @@ fn older_snapshot_is_verified_if_the_newest_belongs_to_another_history() {
     let disk = SimDisk::new();
     let (storage, _) = Driver::open(&disk);
     storage.append(entries(1, 1..=4, 30)).unwrap();
-    [1, 2, 4].into_iter().for_each(|at| storage.save(zxid(1, at), &[7; 300]).unwrap());
+    for at in [1, 2, 4] {
+        storage.save(zxid(1, at), &[7; 300]).unwrap();
+    }
     let removed = disk.contents("snapshot-0000000100000004").unwrap();
     storage.write(vec![LogOp::TruncateAfter(zxid(1, 3))]).unwrap();
     storage.append(entries(2, 1..=1, 30)).unwrap();

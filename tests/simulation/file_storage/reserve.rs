@@ -76,7 +76,9 @@ fn full_disk_keeps_only_the_newest_snapshot() {
 fn assert_incompressible(bytes: &[u8]) {
     assert_eq!(bytes.windows(8).collect::<BTreeSet<_>>().len(), bytes.windows(8).len(), "bytes repeat");
     let mut counts = BTreeMap::<u8, usize>::new();
-    bytes.iter().for_each(|byte| *counts.entry(*byte).or_default() += 1);
+    for byte in bytes.iter() {
+        *counts.entry(*byte).or_default() += 1;
+    }
     assert!(counts.values().all(|count| *count < bytes.len() / 128), "{counts:?}");
 }
 

@@ -126,7 +126,9 @@ impl Service {
 
     /// Keeps the simulator from reporting the wrong state, which the servers must find by themselves.
     fn expect_faulty_builds(&self) {
-        self.replicas.iter().for_each(|replica| replica.host.set_faulty_build(true));
+        for replica in self.replicas.iter() {
+            replica.host.set_faulty_build(true);
+        }
     }
 
     async fn stop(&self) {
@@ -135,7 +137,9 @@ impl Service {
 
     fn start_all(&self, build: Build) {
         *self.build.lock() = build;
-        self.replicas.iter().for_each(|replica| replica.host.restart());
+        for replica in self.replicas.iter() {
+            replica.host.restart();
+        }
     }
 
     async fn roll(&self, replica: &Replica, build: Build) {
@@ -221,7 +225,9 @@ fn changed_apply_is_noticed_after_a_restore_of_a_backup_a_rescue_or_a_survivor()
             let (saved, old) = (first.host.disk(".").contents("saved").unwrap(), SimDisk::new());
             first.host.crash();
             old.swap(&first.host.disk("data"));
-            service.replicas.iter().for_each(|replica| replica.host.wipe_disk());
+            for replica in service.replicas.iter() {
+                replica.host.wipe_disk();
+            }
 
             let into = Arc::new(first.host.disk("data"));
             let options = FileStorageOptions::new(ClusterId::new(1), ServerId::new(1), IfEmpty::Refuse);
@@ -273,7 +279,9 @@ fn missing_torn_or_outdated_record_keeps_no_correct_build_from_starting() {
             for (total, record) in (50..).zip(records) {
                 for disk in &disks {
                     disk.lose_file(RECORD);
-                    record.iter().for_each(|record| disk.put_file(RECORD, record));
+                    for record in record.iter() {
+                        disk.put_file(RECORD, record);
+                    }
                 }
                 service.start_all(with::<Points>);
                 service.assert_total(total).await;

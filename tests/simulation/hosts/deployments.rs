@@ -126,10 +126,14 @@ fn all_replicas_end_within_five_seconds_and_so_does_one_without_a_quorum() {
         join_all(replicas.iter().map(Replica::stop)).await;
         assert!(world.now().since(began) < seconds(5));
 
-        replicas.iter().for_each(|replica| replica.host.restart());
+        for replica in replicas.iter() {
+            replica.host.restart();
+        }
         join_all(replicas.iter().map(|replica| replica.ready(&world))).await;
         assert_eq!(replicas[0].voters().await, [1, 2, 3]);
-        replicas[1..3].iter().for_each(|replica| replica.host.power_loss());
+        for replica in replicas[1..3].iter() {
+            replica.host.power_loss();
+        }
         began = world.now();
         replicas[0].stop().await;
         assert!(world.now().since(began) < seconds(5), "{}", world.now());
@@ -152,7 +156,9 @@ fn owner_of_shards_that_has_lost_the_quorum_ends_within_five_seconds() {
         };
         let others_end = async {
             world.sleep(seconds(2)).await;
-            replicas[1..].iter().for_each(|replica| replica.host.crash());
+            for replica in replicas[1..].iter() {
+                replica.host.crash();
+            }
             world.now()
         };
         let ((), signalled) = futures::join!(replicas[0].take(serve_and_stop), others_end);
@@ -172,7 +178,9 @@ fn votes_return_to_the_oldest_members_so_that_the_first_three_can_serve_alone() 
         assert_ne!(replicas[0].voters().await, [1, 2, 3]);
         world.sleep(seconds(62)).await;
         join_all(replicas.iter().map(Replica::stop)).await;
-        replicas[..3].iter().for_each(|replica| replica.host.restart());
+        for replica in replicas[..3].iter() {
+            replica.host.restart();
+        }
         assert_serves(&world, &replicas[0]).await;
     });
 }
@@ -187,7 +195,9 @@ fn first_three_keep_the_votes_if_the_others_get_their_signals_a_little_later() {
             join_all(replicas[3..].iter().map(Replica::stop)).await
         };
         futures::join!(join_all(replicas[..3].iter().map(Replica::stop)), stop_later);
-        replicas[..3].iter().for_each(|replica| replica.host.restart());
+        for replica in replicas[..3].iter() {
+            replica.host.restart();
+        }
         assert_serves(&world, &replicas[0]).await;
     });
 }
@@ -199,7 +209,9 @@ fn votes_spread_over_the_zones_so_that_one_zone_can_fail() {
             service(&world, 5, |number, builder| builder.zone(["x", "x", "x", "y", "z"][number as usize]))
                 .await;
         world.sleep(seconds(62)).await;
-        replicas[..3].iter().for_each(|replica| replica.host.power_loss());
+        for replica in replicas[..3].iter() {
+            replica.host.power_loss();
+        }
         assert_serves(&world, &replicas[3]).await;
     });
 }

@@ -82,14 +82,18 @@ fn observers_without_a_quorum_mostly_call_the_voters() {
         let observers = start(&world, &traffic, "app", 3..3 + OBSERVERS as u32).await;
         world.sleep(seconds(3)).await;
         let before = traffic.totals().opened;
-        voters.iter().for_each(|voter| voter.host.crash());
+        for voter in voters.iter() {
+            voter.host.crash();
+        }
         world.sleep(seconds(1)).await;
         assert_eq!(traffic.totals().opened, before);
         world.sleep(seconds(4)).await;
         let calls = traffic.totals().opened - before;
         assert!(calls <= 2 * OBSERVERS * OBSERVERS, "{calls} calls are more than two full rounds");
 
-        voters.iter().for_each(|voter| voter.host.restart());
+        for voter in voters.iter() {
+            voter.host.restart();
+        }
         join_all(observers.iter().map(|observer| observer.ready(&world))).await;
     });
 }
@@ -102,12 +106,20 @@ fn observer_that_no_seed_leads_to_keeps_emptied_seeds_from_bootstrapping() {
         // With so many members, the survivor's first rounds are no full ones.
         let observers = start(&world, &traffic, "hidden", 3..8).await;
         world.sleep(seconds(3)).await;
-        observers[1..].iter().for_each(|observer| observer.host.crash());
-        voters.iter().for_each(|voter| voter.host.wipe_disk());
-        voters[1..].iter().for_each(|voter| voter.host.restart());
+        for observer in observers[1..].iter() {
+            observer.host.crash();
+        }
+        for voter in voters.iter() {
+            voter.host.wipe_disk();
+        }
+        for voter in voters[1..].iter() {
+            voter.host.restart();
+        }
         world.sleep(seconds(1) / 2).await;
         voters[0].host.restart();
         world.sleep(seconds(2)).await;
-        voters.iter().for_each(|voter| assert_eq!(voter.files(), ["replica"]));
+        for voter in voters.iter() {
+            assert_eq!(voter.files(), ["replica"]);
+        }
     });
 }

@@ -70,7 +70,9 @@ fn two_processes_with_one_address() {
 /// Starts a host with a copy of the directory of `original`.
 fn copy_of(world: &World, original: &Replica) -> Replica {
     let (copy, disk) = (Replica::start(world, 9), original.host.disk("data"));
-    disk.files().iter().for_each(|name| copy.host.disk("data").put_file(name, &disk.contents(name).unwrap()));
+    for name in disk.files().iter() {
+        copy.host.disk("data").put_file(name, &disk.contents(name).unwrap());
+    }
     copy
 }
 

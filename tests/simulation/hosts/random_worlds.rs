@@ -30,7 +30,9 @@ fn server_on_a_host_that_forgets_a_committed_write_is_found() {
             disk.files().into_iter().map(|name| (disk.contents(&name).unwrap(), name)).collect();
         client.put("/a", "new").await.unwrap();
         replica.host.crash();
-        image.iter().for_each(|(contents, name)| disk.put_file(name, contents));
+        for (contents, name) in image.iter() {
+            disk.put_file(name, contents);
+        }
         replica.host.restart();
         replica.client().await.connected().await.unwrap();
     });

@@ -43,7 +43,9 @@ fn majority_without_disks_founds_nothing_once_it_has_reached_a_member() {
         for replica in [&a, &b, &c] {
             replica.host.wipe_disk();
         }
-        [&a, &b, &c].iter().for_each(|replica| replica.host.restart());
+        for replica in [&a, &b, &c].iter() {
+            replica.host.restart();
+        }
         world.sleep(seconds(3)).await;
         d.host.crash();
         world.sleep(seconds(3)).await;
@@ -55,8 +57,12 @@ fn majority_without_disks_founds_nothing_once_it_has_reached_a_member() {
 fn replicas_that_all_restart_at_new_addresses_find_each_other() {
     check(SEEDS, async |world: World| {
         let replicas = four(&world).await;
-        replicas.iter().for_each(|replica| replica.host.power_loss());
-        replicas.iter().for_each(|replica| replica.host.restart());
+        for replica in replicas.iter() {
+            replica.host.power_loss();
+        }
+        for replica in replicas.iter() {
+            replica.host.restart();
+        }
         let client = replicas[3].client().await;
         assert_eq!(client.get("/a").await.unwrap().bytes(), "x");
         world.sleep(seconds(3)).await;
@@ -200,7 +206,9 @@ fn fixed_list_needs_no_first_start_and_survives_a_lost_disk() {
         a.host.isolate();
         b.host.wipe_disk();
         c.host.wipe_disk();
-        [&b, &c].iter().for_each(|replica| replica.host.restart());
+        for replica in [&b, &c].iter() {
+            replica.host.restart();
+        }
         assert!(
             world.timeout(seconds(5), b.client().await.connected()).await.is_none(),
             "two empty servers have founded"

@@ -232,7 +232,9 @@ fn shards_are_served_at_once_after_a_clean_stop_of_all() {
             app.sigterm.notify_one();
             app.host.exited().await;
         }
-        apps.iter().for_each(|app| app.host.restart());
+        for app in apps.iter() {
+            app.host.restart();
+        }
         world.sleep(seconds(3)).await;
         assert!(serve_all_keys(&apps));
         assert!(!apps[2].host.disk("data").files().iter().any(|name| name.starts_with("closing")));
@@ -245,11 +247,17 @@ fn voters_wait_for_busy_observers_until_the_stop_timeout() {
         check(0..1, async |world: World| {
             let (old, new) =
                 (start(&world, 0..3, Release::Good).await, start(&world, 3..6, Release::Good).await);
-            new.iter().for_each(|app| app.host.pause());
-            old.iter().for_each(|app| app.sigterm.notify_one());
+            for app in new.iter() {
+                app.host.pause();
+            }
+            for app in old.iter() {
+                app.sigterm.notify_one();
+            }
             world.sleep(seconds(busy)).await;
             assert_eq!(old.iter().any(|app| app.host.is_running()), survives);
-            new.iter().for_each(|app| app.host.resume());
+            for app in new.iter() {
+                app.host.resume();
+            }
             world.sleep(seconds(8)).await;
             assert_eq!(serve_all_keys(&new), survives);
         });
@@ -262,7 +270,9 @@ fn log_that_fills_the_disks_is_purged_although_it_is_one_segment() {
     config.files.segment_len = 64 << 20;
     check_with(0..1, &config, async |world: World| {
         let apps = start(&world, 0..3, Release::Good).await;
-        apps.iter().for_each(|app| app.leave_room(100_000));
+        for app in apps.iter() {
+            app.leave_room(100_000);
+        }
         for _ in 0..150 {
             while apps[0].client().put("/cursor", [7; 2_000]).await.is_err() {
                 assert!(world.now() < quorate::Time::ZERO + seconds(60), "the disks stay full");
@@ -278,7 +288,9 @@ fn log_that_fills_the_disks_is_purged_although_it_is_one_segment() {
 fn full_disks_are_a_problem_and_the_shards_wait_for_space() {
     check(0..1, async |world: World| {
         let apps = start(&world, 0..3, Release::Good).await;
-        apps.iter().for_each(|app| app.leave_room(0));
+        for app in apps.iter() {
+            app.leave_room(0);
+        }
         while !apps[0]
             .client()
             .create("/n-", [7; 500])
@@ -290,7 +302,9 @@ fn full_disks_are_a_problem_and_the_shards_wait_for_space() {
         world.sleep(seconds(12)).await;
         assert!(!apps[0].host.is_running());
         assert!(matches!(apps[1].problems().await[..], [EnsembleProblem::DiskFull { .. }]));
-        apps.iter().for_each(|app| app.host.disk("data").limit(None));
+        for app in apps.iter() {
+            app.host.disk("data").limit(None);
+        }
         world.sleep(seconds(12)).await;
         assert!(serve_all_keys(&apps) && apps[1].problems().await.is_empty());
     });

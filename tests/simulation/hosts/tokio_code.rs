@@ -149,7 +149,9 @@ fn remote_client_fails_over_between_the_addresses_of_one_name() {
         });
         for cut_off in &replicas {
             // It still accepts the worker's connections.
-            replicas.iter().for_each(|other| cut_off.host.partition(&other.host));
+            for other in replicas.iter() {
+                cut_off.host.partition(&other.host);
+            }
             world.sleep(seconds(5)).await;
             let before = *writes.lock();
             world.sleep(seconds(1)).await;

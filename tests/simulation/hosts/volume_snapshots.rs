@@ -26,7 +26,9 @@ async fn take_snapshots(world: &World, replicas: &[Replica]) -> Vec<Snapshot> {
 }
 
 fn restore(replicas: &[Replica], snapshots: &[Snapshot], keeps: impl Fn(&str) -> bool) {
-    replicas.iter().for_each(|replica| replica.host.crash());
+    for replica in replicas.iter() {
+        replica.host.crash();
+    }
     for (replica, snapshot) in replicas.iter().zip(snapshots) {
         let disk = replica.host.disk("data");
         disk.wipe();
@@ -81,23 +83,31 @@ fn restored_replicas_begin_a_later_epoch_even_if_each_restarts_before_the_first_
             replicas[0].node().await.status().await.unwrap().epoch
         };
         let before = epoch().await;
-        replicas.iter().for_each(|replica| replica.host.crash());
+        for replica in replicas.iter() {
+            replica.host.crash();
+        }
         world.sleep(seconds(60)).await;
 
         restore(&replicas, &snapshots, |name| name != "acknowledged");
-        replicas.iter().for_each(|replica| replica.host.crash());
+        for replica in replicas.iter() {
+            replica.host.crash();
+        }
         for replica in &replicas {
             replica.host.restart();
             world.sleep(seconds(1)).await;
             replica.host.crash();
         }
-        replicas.iter().for_each(|replica| replica.host.restart());
+        for replica in replicas.iter() {
+            replica.host.restart();
+        }
         let after = epoch().await;
         assert!(after.number() > before.number() + 60, "{after} after {before}");
 
         // Later elections count up from there.
         world.sleep(seconds(100)).await;
-        replicas.iter().for_each(|replica| replica.host.restart());
+        for replica in replicas.iter() {
+            replica.host.restart();
+        }
         assert!(epoch().await.number() < after.number() + 10);
     });
 }

@@ -333,7 +333,9 @@ fn rcp_25_leadership_ends_in_time_when_no_server_answers() {
         let (process, terms) = (world.process(), Terms::default());
         candidate(&world, &process, &process.client_with(options()), &terms, 100 * SECOND);
         terms.begun(&world, 1).await;
-        world.servers().iter().for_each(SimServer::crash);
+        for server in world.servers().iter() {
+            server.crash();
+        }
         world.sleep(TIMEOUT).await;
         assert!(terms.all()[0].end.is_some());
     });
@@ -369,9 +371,13 @@ fn rcp_27_each_term_of_one_session_has_its_own_node_and_token() {
         candidate(&world, &process, &client, &terms, 100 * SECOND);
         terms.begun(&world, 2).await;
         // The outage ends the term, but the session survives because the ensemble's new leader renews it.
-        world.servers().iter().for_each(SimServer::crash);
+        for server in world.servers().iter() {
+            server.crash();
+        }
         world.sleep(TIMEOUT).await;
-        world.servers().iter().for_each(SimServer::restart);
+        for server in world.servers().iter() {
+            server.restart();
+        }
         terms.begun(&world, 3).await;
         assert_eq!((client.session_id(), client.state()), (session, SessionState::Connected));
         terms.assert_no_overlap();
@@ -443,7 +449,9 @@ fn rcp_30_terms_of_many_candidates_never_overlap() {
             inject_fault(&world, process, &mut rng).await;
         }
         world.sleep(SECOND).await;
-        processes.iter().for_each(Process::kill);
+        for process in processes.iter() {
+            process.kill();
+        }
         terms.assert_no_overlap();
         assert!(!terms.all().is_empty());
         world.sleep(2 * TIMEOUT).await;
@@ -499,11 +507,15 @@ fn candidate_outlasts_an_outage_that_is_longer_than_the_timeout_of_its_client() 
     check(0..2, async |world: World| {
         let client = world.client().with_timeout(Duration::from_millis(200));
         client.connected().await.unwrap();
-        world.servers().iter().for_each(|server| server.crash());
+        for server in world.servers().iter() {
+            server.crash();
+        }
         let leadership = Leadership::new(&client, "/job").unwrap();
         let leading = world.spawn(async move { leadership.lead(async |_| 7).await });
         world.sleep(Duration::from_secs(3)).await;
-        world.servers().iter().for_each(|server| server.restart());
+        for server in world.servers().iter() {
+            server.restart();
+        }
         assert_eq!(leading.await.unwrap(), Ok(7));
     });
 }

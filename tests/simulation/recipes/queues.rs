@@ -216,7 +216,9 @@ fn each_item_is_finished_exactly_once_although_consumers_and_servers_fail() {
         while client.children("/done").await.unwrap().names.len() < 20 {
             world.sleep(Duration::from_millis(100)).await;
         }
-        consumers.iter().for_each(Process::kill);
+        for process in consumers.iter() {
+            process.kill();
+        }
         world.sleep(TIMEOUT * 2).await;
         assert_nothing_left(&world, &client).await;
         assert_eq!(client.children("/jobs/entries").await.unwrap().names, Vec::<Box<str>>::new());

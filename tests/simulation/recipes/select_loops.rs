@@ -48,10 +48,14 @@ fn loss_stays_although_the_session_survives() {
     check(SEEDS, async |world: World| {
         let client = world.process().client_with(options());
         let guard = Lock::new(&client, "/lock").unwrap().acquire().await.unwrap();
-        world.servers().iter().for_each(SimServer::crash);
+        for server in world.servers().iter() {
+            server.crash();
+        }
         let turns = TIMEOUT.div_duration_f64(JOB) as usize;
         assert_eq!(within(&world, turns, || guard.lost().now_or_never()).await, Loss::Session);
-        world.servers().iter().for_each(SimServer::restart);
+        for server in world.servers().iter() {
+            server.restart();
+        }
         client.sync().await.unwrap();
         assert_eq!(guard.lost().now_or_never(), Some(Loss::Session));
     });

@@ -58,12 +58,9 @@ impl Owners {
     async fn settle(&self, world: &World, expected: &[usize]) {
         loop {
             let mut counts = BTreeMap::<String, usize>::new();
-            self.0
-                .lock()
-                .unwrap()
-                .running
-                .values()
-                .for_each(|owner| *counts.entry(owner.clone()).or_default() += 1);
+            for owner in self.0.lock().unwrap().running.values() {
+                *counts.entry(owner.clone()).or_default() += 1;
+            }
             let mut counts: Vec<_> = counts.into_values().collect();
             counts.sort_unstable();
             if counts == expected {

@@ -114,7 +114,11 @@ fn all_tests_together_run_one_world_per_core() {
             thread::sleep(millis(5));
             running.fetch_sub(1, Ordering::SeqCst);
         };
-        thread::scope(|scope| (0..5).for_each(|_| _ = scope.spawn(|| simulate_alone(0..10, test))));
+        thread::scope(|scope| {
+            for _ in 0..5 {
+                scope.spawn(|| simulate_alone(0..10, test));
+            }
+        });
         assert!(most.into_inner() <= 3);
 
         // This ends only if three worlds run concurrently.

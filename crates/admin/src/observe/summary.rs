@@ -76,8 +76,12 @@ mod tests {
     fn quantiles_use_the_latest_values_and_sums_use_all() {
         let mut summary = Summary::default();
         assert_eq!(summary.quantiles([0.5]), None);
-        (0..1000).for_each(|_| summary.add(1_000.0));
-        (0..LATEST).for_each(|value| summary.add(value as f64));
+        for _ in 0..1000 {
+            summary.add(1_000.0);
+        }
+        for value in 0..LATEST {
+            summary.add(value as f64);
+        }
         assert_eq!(summary.quantiles([0.0, 0.5, 1.0]), Some([0.0, 256.0, 511.0]));
         assert_eq!((summary.count(), summary.max()), (1_512, 1_000.0));
         assert_eq!(summary.sum(), 1_000_000.0 + 511.0 * 256.0);

@@ -120,7 +120,9 @@ async fn page_says_which_lists_are_incomplete() {
     };
     let (admin, client) = start(set_up).await;
     let add_queue = |number| drop(Queue::new(&client, format!("/queues/{number}")).unwrap().consumer());
-    (0..100).for_each(add_queue);
+    for number in 0..100 {
+        add_queue(number);
+    }
     until_shown(&admin, "/api/work", &[r#""incomplete":{"jobs":true,"queues":false,"shards":false}"#]).await;
     add_queue(100);
     let shards = Shards::new(&client, format!("/{}", "s".repeat(256)), 1).unwrap();

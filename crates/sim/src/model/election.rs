@@ -226,7 +226,9 @@ impl<'a> ElectionModel<'a> {
         let mut ghost = self.ghosts.get_arc(get(state, index)).as_ref().clone();
         for (to, notification) in &step.sends {
             let sent = self.voters.notification(*notification);
-            if let Some(vote) = sent.vote.filter(|_| sent.state == ServerState::Looking) {
+            if sent.state == ServerState::Looking
+                && let Some(vote) = sent.vote
+            {
                 ghost.votes_sent.insert((sid, sent.round, vote.sid.number()));
             }
             if let Some(link) = self.links.iter().position(|link| *link == (sid, *to)) {
@@ -460,7 +462,7 @@ impl Model for ElectionModel<'_> {
             matches!(roles.get(*server), Some(Some((ServerState::Leading, Some(leader)))) if followed(*leader))
                 && !self.voters.is_established(get(state, *server))
         };
-        if let Some(leader) = (0..self.servers()).find(established).filter(|_| is_looking) {
+        if is_looking && let Some(leader) = (0..self.servers()).find(established) {
             return Some(Event::Establish(leader));
         }
         is_looking.then_some(Event::TimePasses)

@@ -220,7 +220,7 @@ impl Processes {
                     process.write(op)?;
                     done = id;
                 }
-                let Some(id) = done.filter(|_| self.flaw.is_none()) else { return Ok(()) };
+                let (Some(id), None) = (done, &self.flaw) else { return Ok(()) };
                 Some(Input::Stored(StorageDone::Written(id)))
             }
             Action::AdvanceClock(micros) => {

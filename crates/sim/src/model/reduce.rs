@@ -198,7 +198,7 @@ impl ZabModel<'_> {
         let silent = others
             .map(|other| self.replica(state, other))
             .all(|other| other.leader() != Some(sid) && !other.has_learner(sid));
-        next.filter(|_| silent)
+        if silent { next } else { None }
     }
 
     /// Returns whether an event changes neither the log on a disk nor the history variables.

@@ -210,9 +210,15 @@ impl Replicas {
                     zab.handle_persisted(NOW, ticket);
                 }
             }
-            Input::Lead => replica.zab.iter_mut().for_each(|zab| zab.lead(NOW)),
+            Input::Lead => {
+                if let Some(zab) = &mut replica.zab {
+                    zab.lead(NOW);
+                }
+            }
             Input::Follow(leader) => {
-                replica.zab.iter_mut().for_each(|zab| zab.follow(NOW, ServerId::new(leader)));
+                if let Some(zab) = &mut replica.zab {
+                    zab.follow(NOW, ServerId::new(leader));
+                }
             }
             Input::Arrive { from, message } => {
                 let message = self.messages.get_arc(message);
@@ -243,7 +249,9 @@ impl Replicas {
             }
             Input::ChangeVoters => {
                 let new = &self.voters.new;
-                replica.zab.iter_mut().for_each(|zab| zab.change_voters(NOW, new.clone()));
+                if let Some(zab) = &mut replica.zab {
+                    zab.change_voters(NOW, new.clone());
+                }
             }
         }
         self.handle_outputs(replica, step)?;

@@ -248,7 +248,9 @@ impl<R: FnMut(&Case) -> Option<Failure>, S: FnMut() -> bool> Search<R, S> {
             let by = first.since(Time::ZERO) / divisor;
             let earlier = |time: Time| Time::ZERO + time.since(Time::ZERO).saturating_sub(by);
             let moved = self.change(|case| {
-                case.plan.faults.iter_mut().for_each(|(at, _)| *at = earlier(*at));
+                for (at, _) in case.plan.faults.iter_mut() {
+                    *at = earlier(*at);
+                }
                 case.until = earlier(case.until);
                 case.work_until = earlier(case.work_until);
             });
@@ -336,7 +338,7 @@ fn is_same(one: &Failure, other: &Failure) -> bool {
 /// Returns the time of the failure, if it has one. Returns `None` for a timeout, because any part of the run may have
 /// caused it.
 fn failure_time(failure: &Failure) -> Option<Time> {
-    failure.at().filter(|_| !matches!(failure, Failure::TooSlow { .. }))
+    if matches!(failure, Failure::TooSlow { .. }) { None } else { failure.at() }
 }
 
 fn halfway(from: Time, to: Time) -> Time {

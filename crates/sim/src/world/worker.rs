@@ -101,7 +101,9 @@ impl Process {
     }
 
     pub(crate) fn restart_workers(&self) {
-        self.workers().into_iter().for_each(|worker| self.start_worker(worker));
+        for worker in self.workers() {
+            self.start_worker(worker);
+        }
     }
 
     fn workers(&self) -> Vec<Arc<Worker>> {

@@ -167,7 +167,11 @@ impl World {
                 running: AtomicBool::new(false),
             }),
         };
-        world.inner.timeline.without_entries(|| world.servers().iter().for_each(SimServer::restart));
+        world.inner.timeline.without_entries(|| {
+            for server in world.servers().iter() {
+                server.restart();
+            }
+        });
         world
     }
 
@@ -242,7 +246,9 @@ impl World {
 
     /// Restarts all servers with these machines. From then on, the world also checks that they are deterministic.
     pub fn set_machines(&self, machines: &Machines) {
-        self.servers().iter().for_each(|server| server.set_machines(machines));
+        for server in self.servers().iter() {
+            server.set_machines(machines);
+        }
     }
 
     /// Returns the network between the servers.

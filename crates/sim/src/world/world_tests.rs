@@ -123,10 +123,14 @@ fn no_write_is_confirmed_while_all_disks_hang() {
         .run(async {
             let client = world.client();
             client.create("/motto", "").await.unwrap();
-            world.servers().iter().for_each(SimServer::hang_disk);
+            for server in world.servers().iter() {
+                server.hang_disk();
+            }
             let mut write = std::pin::pin!(client.set("/motto", "many hands").into_future());
             assert!(world.timeout(Duration::from_millis(300), write.as_mut()).await.is_none());
-            world.servers().iter().for_each(SimServer::repair_disk);
+            for server in world.servers().iter() {
+                server.repair_disk();
+            }
             write.await.unwrap();
         })
         .unwrap();
@@ -211,12 +215,16 @@ fn ensemble_with_full_disks_restarts_and_accepts_deletes() {
             }
             let count = fill(&client).await;
             assert!(count > 5, "{count}");
-            world.servers().iter().for_each(SimServer::bounce);
+            for server in world.servers().iter() {
+                server.bounce();
+            }
             client.delete("/first").await.unwrap();
             client.delete("/n0").await.unwrap();
             assert_eq!(fill(&client).await, 0);
             assert!(world.servers().iter().all(|server| server.exit_reason().is_none()));
-            world.servers().iter().for_each(SimServer::repair_disk);
+            for server in world.servers().iter() {
+                server.repair_disk();
+            }
             world.sleep(Duration::from_secs(15)).await;
             client.create("/first", "again").await.unwrap();
         })

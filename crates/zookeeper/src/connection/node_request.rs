@@ -274,7 +274,7 @@ fn member_change(request: &ReconfigRequest) -> Option<MemberChange> {
     } else {
         MemberChange::add(request.joining.as_deref().unwrap_or_default().parse().ok()?)
     };
-    let leaving = request.leaving.as_deref().filter(|_| request.members.is_none());
+    let leaving = if request.members.is_none() { request.leaving.as_deref() } else { None };
     let leaving = leaving.unwrap_or_default().split(',').map(str::trim);
     let leaving = leaving.filter(|server| !server.is_empty()).map(|server| server.parse().map(ServerId::new));
     change.remove = leaving.collect::<Result<_, _>>().ok()?;

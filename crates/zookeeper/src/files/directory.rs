@@ -117,8 +117,11 @@ fn replay(
                 return Err(ReadError::missing(dir, previous, zxid));
             }
             // A refused write has no digest, and changes nothing.
-            let unchanged =
-                last.and_then(|(_, digest)| digest).filter(|_| matches!(transaction.change, Change::None));
+            let unchanged = if matches!(transaction.change, Change::None) {
+                last.and_then(|(_, digest)| digest)
+            } else {
+                None
+            };
             last = Some((zxid, transaction.digest.or(unchanged.map(|digest| TreeDigest { zxid, ..digest }))));
             previous = zxid;
             database.apply(transaction);

@@ -27,7 +27,11 @@ impl Findings {
             }
             let target =
                 path.strip_prefix("/zookeeper/quota").and_then(|rest| rest.strip_suffix("/zookeeper_limits"));
-            findings.hard_quotas.extend(target.filter(|_| has_hard_limit(data)).map(str::to_owned));
+            if let Some(target) = target
+                && has_hard_limit(data)
+            {
+                findings.hard_quotas.insert(target.to_owned());
+            }
         }
         findings
     }

@@ -269,7 +269,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ConnectionTask<S> {
             // Without a session, the output is one frame, or the text for a four-letter word.
             let has_frames = self.connection.timeout_millis() > 0;
             let output = self.connection.output();
-            if let Some(left) = self.frame_left.as_mut().filter(|_| has_frames) {
+            if has_frames && let Some(left) = self.frame_left.as_mut() {
                 if *left == 0 {
                     *left = output
                         .first_chunk()

@@ -64,7 +64,9 @@ impl Record for Option<bool> {
     }
 
     fn encode(&self, output: &mut BytesMut) {
-        self.iter().for_each(|flag| flag.encode(output));
+        for flag in self.iter() {
+            flag.encode(output);
+        }
     }
 }
 
@@ -184,7 +186,9 @@ impl Record for ChildNames {
     fn encode(&self, output: &mut BytesMut) {
         put_length(output, self.len());
         output.reserve(self.encoded_len());
-        self.blocks(0).for_each(|block| output.extend_from_slice(block));
+        for block in self.blocks(0) {
+            output.extend_from_slice(block);
+        }
     }
 }
 

@@ -170,14 +170,14 @@ fn refuse_nested(client: &Client, path: &str) -> CommandResult {
             if &*name != LIMITS {
                 stack.push(format!("{node}/{name}"));
             } else if node != own {
-                let child = node.strip_prefix(ROOT).unwrap_or(&node);
+                let child = node.trim_prefix(ROOT);
                 return malformed(format!("{path} has a child {child} which has a quota"));
             }
         }
     }
     for node in ancestors_and_self(&own) {
         if node != own && child_names(client, &node)?.iter().any(|name| &**name == LIMITS) {
-            let parent = node.strip_prefix(ROOT).unwrap_or(&node);
+            let parent = node.trim_prefix(ROOT);
             return malformed(format!("{path} has a parent {parent} which has a quota"));
         }
     }

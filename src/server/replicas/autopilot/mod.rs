@@ -211,7 +211,10 @@ impl Autopilot {
             Stage::Joining(joining) => joining.poll_timeout(&self.core),
             Stage::Member(member) => member.poll_timeout(&self.core),
         };
-        Time::earliest([of_stage, self.core.search().poll_timeout()]).filter(|_| !self.core.is_halted())
+        if self.core.is_halted() {
+            return None;
+        }
+        Time::earliest([of_stage, self.core.search().poll_timeout()])
     }
 
     /// Returns the answer to an [`Input::Called`].

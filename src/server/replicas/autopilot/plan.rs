@@ -60,7 +60,9 @@ impl Situation {
         self.promote_failed(&mut next);
         self.break_tie(&mut next);
         // If all voters leave at once, the leader stays until another member can take over.
-        if let Some(entry) = self.members.get(&self.leader).filter(|_| voters(&next).next().is_none()) {
+        if let Some(entry) = self.members.get(&self.leader)
+            && voters(&next).next().is_none()
+        {
             next.insert(self.leader, entry.clone());
         }
         next
@@ -129,7 +131,9 @@ impl Situation {
         let mut voting: Vec<_> =
             next.iter_mut().rev().filter(|(it, entry)| entry.votes && **it != self.leader).collect();
         voting.sort_by_key(|(server, _)| self.can_vote(**server));
-        voting.into_iter().take(surplus).for_each(|(_, entry)| entry.votes = false);
+        for (_, entry) in voting.into_iter().take(surplus) {
+            entry.votes = false;
+        }
     }
 
     /// Gives the observers the votes that are missing, and then those of the members that yield.
@@ -173,7 +177,9 @@ impl Situation {
     fn break_tie(&self, next: &mut List) {
         let stops = |server: &ServerId| self.stopping.contains(server) && self.yielding.contains(server);
         let giver = voters(next).find(stops);
-        if let Some(giver) = giver.filter(|_| self.is_tied(next)) {
+        if let Some(giver) = giver
+            && self.is_tied(next)
+        {
             set_vote(next, giver, false);
         }
     }
@@ -186,7 +192,9 @@ impl Situation {
     fn with_votes_at_home(&self, mut next: List) -> List {
         let home = self.home(next.keys().copied().filter(|server| self.can_vote(*server)).collect());
         if home.iter().all(|server| self.stable.contains(server)) {
-            next.iter_mut().for_each(|(server, entry)| entry.votes = home.contains(server));
+            for (server, entry) in next.iter_mut() {
+                entry.votes = home.contains(server);
+            }
         }
         next
     }
@@ -206,7 +214,9 @@ impl Situation {
     /// Returns the candidates that should vote: evenly from all zones, and the oldest within a zone.
     fn home(&self, mut candidates: BTreeSet<ServerId>) -> Vec<ServerId> {
         let mut chosen = Vec::new();
-        while let Some(best) = self.best_of(&candidates, &chosen).filter(|_| chosen.len() < self.voters) {
+        while let Some(best) = self.best_of(&candidates, &chosen)
+            && chosen.len() < self.voters
+        {
             candidates.remove(&best);
             chosen.push(best);
         }

@@ -124,7 +124,9 @@ pub(super) struct Directory {
 impl Directory {
     pub(super) fn new(files: &Image, fault: Option<&Fault>) -> Self {
         let disk = SimDisk::new();
-        files.iter().for_each(|(name, bytes)| disk.put_file(name, bytes));
+        for (name, bytes) in files.iter() {
+            disk.put_file(name, bytes);
+        }
         match fault {
             Some(Fault::File(name, Damage::Unreadable)) => Self { disk, unreadable: Some(name.clone()) },
             _ => Self { disk, unreadable: None },

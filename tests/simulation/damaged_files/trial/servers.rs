@@ -97,7 +97,9 @@ impl Servers {
 
     pub(super) async fn stop_all(&mut self, stop: Stop) {
         if stop == Stop::Clean {
-            self.running.values().for_each(|(node, _)| node.shutdown());
+            for (node, _) in self.running.values() {
+                node.shutdown();
+            }
         }
         for server in self.setup.members() {
             self.stop(*server, stop).await;

@@ -120,9 +120,13 @@ async fn assert_all_work(meters: &[Meter], session: u32, after: &str) {
 /// Disconnects these pairs of servers until `duration` completes.
 async fn partition(hub: &Hub, pairs: Vec<[u64; 2]>, duration: impl Future<Output = ()>) {
     let pairs: Vec<_> = pairs.into_iter().map(|pair| pair.map(ServerId::new)).collect();
-    pairs.iter().for_each(|&[one, other]| hub.disconnect(one, other));
+    for &[one, other] in pairs.iter() {
+        hub.disconnect(one, other);
+    }
     duration.await;
-    pairs.iter().for_each(|&[one, other]| hub.reconnect(one, other));
+    for &[one, other] in pairs.iter() {
+        hub.reconnect(one, other);
+    }
 }
 
 async fn until_no_session_is_left(node: Node) {

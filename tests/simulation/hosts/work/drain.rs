@@ -234,7 +234,9 @@ fn periodic_job_moves_at_the_signal_also_from_a_loop_of_the_program() {
                 start_with(&world, || ServiceHandle::new().with_drain(seconds(10), seconds(5)), set_up).await;
             // Two replicas drain together, so at least one of them is the leader or the next in line.
             for leaving in [[0, 1], [1, 2], [2, 0]] {
-                leaving.iter().for_each(|at| apps[*at].signal());
+                for at in leaving.iter() {
+                    apps[*at].signal();
+                }
                 runs.lock().clear();
                 world.sleep(seconds(8)).await;
                 assert!(runs.lock().len() >= 7, "{:?}", runs.lock());

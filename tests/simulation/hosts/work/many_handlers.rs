@@ -45,7 +45,9 @@ impl Begun {
     }
 
     fn consume_on_each(&self, sessions: &[SessionScope], count: usize, work: Duration) {
-        sessions.iter().for_each(|session| self.consume(session, session.client(), count, work));
+        for session in sessions.iter() {
+            self.consume(session, session.client(), count, work);
+        }
     }
 
     fn note(&self, item: &Item) {
@@ -351,7 +353,9 @@ fn handlers_in_different_chroots_get_only_the_items_of_their_own_queue() {
             for (root, numbers, begun) in shared {
                 let servers = format!("one.app:2181{root}");
                 let inside = [Client::connect(&servers).await?, Client::connect(&servers).await?];
-                inside.iter().for_each(|client| begun.consume(&session, client, 3, millis(10)));
+                for client in inside.iter() {
+                    begun.consume(&session, client, 3, millis(10));
+                }
                 fill(&inside[0], numbers).await;
                 let misplaced = outside.multi().enqueue(&queue(&inside[0]), "99").await;
                 assert_eq!(misplaced.unwrap_err().code(), Some(ErrorCode::BadArguments));
@@ -432,7 +436,9 @@ fn handlers_wait_quietly_while_the_disks_are_full() {
         world.sleep(seconds(10)).await;
         assert_eq!((begun.len(), queue(client).len().await), (15, Ok(85)));
         log.assert_count(&["WARN", "recipes::queue"], 0);
-        apps.iter().for_each(|app| app.host.disk("data").limit(None));
+        for app in apps.iter() {
+            app.host.disk("data").limit(None);
+        }
         until_empty(&world, client).await;
         assert_eq!(BTreeSet::from_iter(begun.sorted()).len(), begun.len());
     });

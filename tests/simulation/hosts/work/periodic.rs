@@ -65,9 +65,13 @@ fn schedule_survives_a_rollout_and_missed_periods_become_one_run() {
         }
         world.sleep_until(began + seconds(25)).await;
         assert_eq!(attempts.offsets(), [0, 20_000]);
-        apps.iter().for_each(|app| app.host.power_loss());
+        for app in apps.iter() {
+            app.host.power_loss();
+        }
         world.sleep_until(began + seconds(100)).await;
-        apps.iter().for_each(|app| app.host.restart());
+        for app in apps.iter() {
+            app.host.restart();
+        }
         world.sleep_until(began + seconds(125)).await;
         assert_eq!(attempts.offsets(), [0, 20_000, 40_000, 120_000]);
     });

@@ -43,8 +43,16 @@ async fn main() -> Result<(), BoxError> {
 fn obey(service: &ServiceHandle<Router>, runtime: &Handle) {
     for line in std::io::stdin().lines().map_while(Result::ok) {
         match line.as_str() {
-            "busy" => (0..300).for_each(|_| drop(runtime.spawn(block(Duration::from_millis(5))))),
-            "hang" => (0..300).for_each(|_| drop(runtime.spawn(block(Duration::MAX)))),
+            "busy" => {
+                for _ in 0..300 {
+                    drop(runtime.spawn(block(Duration::from_millis(5))));
+                }
+            }
+            "hang" => {
+                for _ in 0..300 {
+                    drop(runtime.spawn(block(Duration::MAX)));
+                }
+            }
             _ => {}
         }
         println!("{}", block_on(state(service)).unwrap_or_default());

@@ -153,7 +153,9 @@ impl Checker {
         }
         let to_wake = if cluster.ghost.len() > count_before { std::mem::take(waiting) } else { Vec::new() };
         drop(state);
-        to_wake.into_iter().for_each(Waker::wake);
+        for waker in to_wake {
+            waker.wake();
+        }
     }
 
     /// Wakes a task when the next transaction is known to be committed.

@@ -123,8 +123,11 @@ impl Holders {
         let at = self.executor.now();
         let mut state = self.state.lock();
         // A revived waiter has its token from an earlier ensemble than the one that it uses now.
-        let ensemble =
-            state.ensembles.get(&process).copied().flatten().filter(|_| token > state.restored_after);
+        let ensemble = if token > state.restored_after {
+            state.ensembles.get(&process).copied().flatten()
+        } else {
+            None
+        };
         let new = Grant { process, ensemble, resource: resource.to_owned(), token, access, is_held: true };
         let checked =
             state.check_token(&new, asked).and_then(|()| state.check_turn(at, &new, self.checker.coverage()));
@@ -214,7 +217,9 @@ impl HoldersState {
             if sharers.len() - exemptions.len() >= room {
                 return Err(("OneHolder", format!("while {} others hold its {room} permits", sharers.len())));
             }
-            exemptions.into_iter().for_each(|exemption| coverage.sometimes(exemption));
+            for exemption in exemptions {
+                coverage.sometimes(exemption);
+            }
         }
         for old in excluded.into_iter().filter(|old| old.is_held || new.token < old.token) {
             if let Some(exemption) = self.exemption(at, old, new) {
@@ -281,7 +286,9 @@ mod tests {
     }
 
     fn one_after_the_other(holders: &Holders, tokens: [Zxid; 2]) {
-        tokens.into_iter().for_each(|token| drop(holders.enter(0, "lock", holders.ask(), token)));
+        for token in tokens {
+            drop(holders.enter(0, "lock", holders.ask(), token));
+        }
     }
 
     #[test]

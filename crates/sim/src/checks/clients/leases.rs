@@ -187,7 +187,7 @@ impl Leadership {
     fn too_early(&self, session: SessionId, timeout: Duration, now: Time) -> Option<String> {
         let counts = |since: &Time| now.since(*since) < timeout;
         let attached = self.clients.values().any(|attached| *attached == session);
-        let heard = self.heard.get(&session).filter(|_| attached);
+        let heard = if attached { self.heard.get(&session) } else { None };
         let signs = [
             ("the leader's term began", self.began.as_ref()),
             ("its client was heard from", heard),

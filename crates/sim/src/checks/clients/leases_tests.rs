@@ -123,7 +123,9 @@ fn expiry_caused_by_a_stall_of_the_leader_is_found() {
     // The leader was called at least every second, so there was no stall.
     for (expires, sound) in [(7_499, false), (7_500, true)] {
         let leader = Leader::new(guard);
-        (3..6).for_each(|seconds| leader.turn(seconds * 1_000));
+        for seconds in 3..6 {
+            leader.turn(seconds * 1_000);
+        }
         leader.receives_request(5_500);
         leader.turn(6_500);
         assert_eq!(leader.expires(expires), sound);
@@ -131,7 +133,9 @@ fn expiry_caused_by_a_stall_of_the_leader_is_found() {
     // The leader was not called for 1.5 s.
     for (expires, sound) in [(8_999, false), (9_000, true)] {
         let leader = Leader::new(guard);
-        (3..6).for_each(|seconds| leader.turn(seconds * 1_000));
+        for seconds in 3..6 {
+            leader.turn(seconds * 1_000);
+        }
         leader.receives_request(5_500);
         leader.turn(7_000);
         leader.turn(8_000);

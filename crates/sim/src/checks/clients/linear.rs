@@ -107,7 +107,7 @@ impl<'a, M: Model> Search<'a, M> {
         let (known, unknown): (Vec<&usize>, Vec<&usize>) = window.iter().partition(returns);
         let mut candidates = known.into_iter().chain(unknown).copied();
         if let Some(after) = after {
-            candidates.by_ref().take_while(|index| *index != after).for_each(drop);
+            candidates.find(|index| *index == after);
         }
         for index in candidates {
             let Some(call) = self.calls.get(index) else { continue };

@@ -311,7 +311,7 @@ impl Cluster {
             }
             ServerEvent::Copied => view.image = Some(Box::new((view.durable.clone(), view.pending.clone()))),
             ServerEvent::Replaced(by) => {
-                let image = view.image.clone().filter(|_| matches!(by, Replacement::OlderImage));
+                let image = if matches!(by, Replacement::OlderImage) { view.image.clone() } else { None };
                 (view.durable, view.pending) = *image.unwrap_or_default();
                 view.requested = view.durable.clone();
                 view.replacement = Some(*by);

@@ -87,7 +87,9 @@ impl Forks {
             }
             _ => {}
         }
-        if let Some(epoch) = promised_epoch(output).filter(|_| known.leads) {
+        if known.leads
+            && let Some(epoch) = promised_epoch(output)
+        {
             let aware = cluster.servers.iter().filter(|(_, view)| view.durable.accepted >= epoch);
             known.aware = aware.map(|(server, _)| *server).collect();
         }

@@ -264,7 +264,9 @@ impl EnsemblesState {
             match op {
                 LogOp::Membership(membership) if membership.ensemble != ensemble => {
                     ensemble = membership.ensemble;
-                    if let Some(id) = ensemble.filter(|_| self.leaders.contains_key(&server)) {
+                    if let Some(id) = ensemble
+                        && self.leaders.contains_key(&server)
+                    {
                         self.place_of(id, server);
                     }
                 }

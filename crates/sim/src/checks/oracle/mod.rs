@@ -366,7 +366,9 @@ impl Replica {
         let earlier =
             client.requests.iter().take(place).find(|(_, request)| !local(request)).map(|(tag, _)| *tag);
         let Some((_, request)) = client.requests.remove(place) else { return Ok(()) };
-        if let Some(due) = earlier.filter(|_| !local(&request)) {
+        if let Some(due) = earlier
+            && !local(&request)
+        {
             return Err(("ClientOrder", format!("#{} is answered before #{due}", reply.tag)));
         }
         let is_server_refusal =

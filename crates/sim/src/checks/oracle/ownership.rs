@@ -139,7 +139,10 @@ impl Ownership {
             self.checked += 1;
             let Entry { zxid, session, origin, .. } = entry;
             let is_creation = session.as_u64() == zxid.as_u64();
-            let Some(Origin { server, client, .. }) = origin.filter(|_| !is_creation) else { continue };
+            if is_creation {
+                continue;
+            }
+            let Some(Origin { server, client, .. }) = *origin else { continue };
             if entry.is_resumption() && keeping_epochs.contains(&zxid.epoch()) {
                 self.check_resumption(*zxid, *session, (server, client))?;
             } else {
@@ -192,7 +195,9 @@ impl Ownership {
         let Some(holder) = holders.get_mut(&through) else {
             return Err((NAME, format!("{}, which was never given the session", came())));
         };
-        if let Some(replaced_at) = holder.replaced_at.filter(|_| !entry.ends_session()) {
+        if let Some(replaced_at) = holder.replaced_at
+            && !entry.ends_session()
+        {
             return Err((
                 NAME,
                 format!(
@@ -201,7 +206,9 @@ impl Ownership {
                 ),
             ));
         }
-        if let Some(superseded_at) = holder.superseded_at.filter(|_| entry.needs_owner()) {
+        if let Some(superseded_at) = holder.superseded_at
+            && entry.needs_owner()
+        {
             let what =
                 format!("{}, but another connection has resumed the session at {superseded_at}", came());
             return Err((NAME, what));

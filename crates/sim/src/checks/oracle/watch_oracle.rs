@@ -296,7 +296,9 @@ pub(super) fn events_of_persistent_watch<'a>(
 ) -> Vec<WatchEvent> {
     let mut alone = ClientWatches::default();
     alone.watches.insert((path.as_str().to_owned(), persistent_kind(mode)));
-    changes.for_each(|change| alone.expect(change, identities));
+    for change in changes {
+        alone.expect(change, identities);
+    }
     alone.expected.into()
 }
 

@@ -73,7 +73,9 @@ impl KeptClients {
             } else {
                 CoveragePoint::KeptThroughElection
             };
-            self.clients.keys().for_each(|_| coverage.sometimes(point));
+            for _ in self.clients.keys() {
+                coverage.sometimes(point);
+            }
         }
         if status.serving {
             self.leader = status.leader;

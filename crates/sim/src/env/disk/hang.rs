@@ -1,6 +1,6 @@
 use std::future::poll_fn;
 use std::mem::take;
-use std::task::{Poll, Waker};
+use std::task::Poll;
 use std::time::Duration;
 
 use super::SimDisk;
@@ -29,7 +29,9 @@ impl SimDisk {
         state.hung = hung;
         let waiting = if hung { Vec::new() } else { take(&mut state.waiting) };
         drop(state);
-        waiting.into_iter().for_each(Waker::wake);
+        for waker in waiting {
+            waker.wake();
+        }
     }
 
     /// Returns whether the disk hangs.

@@ -181,10 +181,16 @@ impl SimDisk {
         match loss {
             DiskLoss::Ordered => {
                 let kept = rng.below(pending.len() as u64 + 1) as usize;
-                pending.iter().take(kept).for_each(|change| change.apply(&mut names));
+                for change in pending.iter().take(kept) {
+                    change.apply(&mut names);
+                }
             }
             DiskLoss::Adversarial => {
-                pending.iter().filter(|_| rng.chance(1, 2)).for_each(|change| change.apply(&mut names));
+                for change in pending.iter() {
+                    if rng.chance(1, 2) {
+                        change.apply(&mut names);
+                    }
+                }
             }
         }
         state.names.clone_from(&names);
@@ -212,7 +218,9 @@ impl SimDisk {
         let Some(data) = state.data_named(name) else { return };
         for bytes in [&mut data.cached, &mut data.durable] {
             let place = bytes.iter_mut().skip(usize::try_from(offset).unwrap_or(usize::MAX));
-            place.zip(with).for_each(|(byte, new)| *byte = *new);
+            for (byte, new) in place.zip(with) {
+                *byte = *new;
+            }
         }
     }
 

@@ -56,7 +56,9 @@ impl TokioTimers {
         let passed = current.since(*now);
         *now = current;
         drop(now);
-        if let Some(runtime) = self.runtime.as_ref().filter(|_| !passed.is_zero()) {
+        if let Some(runtime) = self.runtime.as_ref()
+            && !passed.is_zero()
+        {
             runtime.block_on(tokio::time::advance(passed));
         }
     }
@@ -65,6 +67,8 @@ impl TokioTimers {
 impl Drop for TokioTimers {
     /// Code on a host may kill a server, and a runtime must not be dropped inside another.
     fn drop(&mut self) {
-        self.runtime.take().into_iter().for_each(Runtime::shutdown_background);
+        if let Some(runtime) = self.runtime.take() {
+            runtime.shutdown_background();
+        }
     }
 }

@@ -32,7 +32,9 @@ pub(crate) fn collect<T>(is_quiet: bool, run: impl FnOnce() -> T) -> (T, Vec<Str
         std::panic::set_hook(Box::new(move |panic| {
             // This fails only while the thread ends.
             let is_quiet = LISTENERS.try_with(|all| {
-                all.borrow_mut().iter_mut().for_each(|listener| listener.messages.push(panic.to_string()));
+                for listener in all.borrow_mut().iter_mut() {
+                    listener.messages.push(panic.to_string());
+                }
                 all.borrow().iter().any(|listener| listener.is_quiet)
             });
             if is_quiet != Ok(true) {

@@ -130,7 +130,9 @@ fn describe_stat(Stat { version, ephemeral_owner, .. }: &Stat) -> String {
 
 fn list(items: impl Iterator<Item = String>) -> String {
     let mut shown: Vec<_> = items.take(ITEMS + 1).collect();
-    shown.iter_mut().skip(ITEMS).for_each(|rest| *rest = "…".to_owned());
+    for rest in shown.iter_mut().skip(ITEMS) {
+        *rest = "…".to_owned();
+    }
     format!("[{}]", shown.join("; "))
 }
 

@@ -179,7 +179,9 @@ mod tests {
                 changed(&|fault| matches!(fault, Fault::Mount(_))),
                 changed(&|fault| matches!(fault, Fault::RestoreDirectory(_))),
             ];
-            most.iter_mut().zip(counts).for_each(|(most, count)| *most = count.max(*most));
+            for (most, count) in most.iter_mut().zip(counts) {
+                *most = count.max(*most);
+            }
         }
         assert!(most.iter().all(|most| *most > 2), "{most:?}");
     }

@@ -101,7 +101,7 @@ impl Operator<'_> {
             let restored = if self.rng.chance(1, 2) { self.servers.clone() } else { self.some_servers() };
             let mut faults = Vec::new();
             for (&server, &source) in self.servers.iter().zip(sources.iter().cycle()) {
-                let source = sources.first().copied().filter(|_| !differ).unwrap_or(source);
+                let source = if differ { source } else { sources.first().copied().unwrap_or(source) };
                 let fault = match (restored.contains(&server), self.rng.below(5)) {
                     (true, _) if recovers => Fault::Recover(server, min_epoch),
                     (true, _) => Fault::Restore(server, source, min_epoch),

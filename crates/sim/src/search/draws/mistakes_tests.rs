@@ -7,7 +7,7 @@ use quorate::peer::Status;
 use quorate::types::{ServerId, Zxid};
 
 use crate::checks::ServerEvent;
-use crate::{CoveragePoint, Failure, Fault, Process, Recipe, SimServer, Swarm, World, WorldConfig, check};
+use crate::{CoveragePoint, Failure, Fault, Recipe, SimServer, Swarm, World, WorldConfig, check};
 
 const SECOND: Duration = Duration::from_secs(1);
 const ALL: [ServerId; 3] = [ServerId::new(1), ServerId::new(2), ServerId::new(3)];
@@ -15,7 +15,9 @@ const ALL: [ServerId; 3] = [ServerId::new(1), ServerId::new(2), ServerId::new(3)
 /// Runs a test while two clients compete for a lock, and others write at each server. `/kept` exists from the start.
 fn run(test: impl AsyncFn(&World)) {
     check(0..2, async |world: World| {
-        (0..2).for_each(|process| world.apply(Fault::Contend(process, Recipe::Lock, 60 * SECOND)));
+        for process in 0..2 {
+            world.apply(Fault::Contend(process, Recipe::Lock, 60 * SECOND));
+        }
         world.write_at_each_server(world.now() + 60 * SECOND);
         world.client().create("/kept", "").await.unwrap();
         world.sleep(SECOND).await;
@@ -25,8 +27,12 @@ fn run(test: impl AsyncFn(&World)) {
 
 /// Applies the faults, starts all servers, and waits.
 async fn restart_after(world: &World, faults: impl IntoIterator<Item = Fault>) {
-    faults.into_iter().for_each(|fault| world.apply(fault));
-    world.servers().iter().for_each(SimServer::restart);
+    for fault in faults {
+        world.apply(fault);
+    }
+    for server in world.servers().iter() {
+        server.restart();
+    }
     world.sleep(5 * SECOND).await;
 }
 
@@ -187,7 +193,9 @@ fn emptied_single_voter_forks_the_history_before_its_first_write() {
     let world = World::with(1, WorldConfig { voters: 1, ..WorldConfig::default() });
     let ran = world.run(async {
         world.client().create("/kept", "").await.unwrap();
-        world.processes().iter().for_each(Process::kill);
+        for process in world.processes().iter() {
+            process.kill();
+        }
         restart_after(&world, [Fault::Format(ALL[0])]).await;
     });
     assert_eq!((ran, world.hits(CoveragePoint::HistoryForks)), (Ok(()), 1));

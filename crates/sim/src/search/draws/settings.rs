@@ -95,7 +95,7 @@ impl Case {
     #[doc(hidden)]
     #[must_use]
     pub fn with_drawn_settings(mut self) -> Self {
-        let Some(settings) = DrawnSettings::of(self.seed).filter(|_| self.mode == Mode::Safety) else {
+        let (Mode::Safety, Some(settings)) = (self.mode, DrawnSettings::of(self.seed)) else {
             return self;
         };
         let rng = &mut SeededRng::seed_from_u64(self.seed ^ 0x526f_616d_6572_7300);

@@ -159,7 +159,11 @@ impl Story {
             }
             "send" => self.read_send(server, event),
             "arrive" => self.read_arrival(server, event),
-            "turn" => event.status.iter().for_each(|status| self.read_status(event.at, status)),
+            "turn" => {
+                if let Some(status) = &event.status {
+                    self.read_status(event.at, status);
+                }
+            }
             "write" => {
                 self.pending.disk_writes.insert(server, self.disk_writes.len());
                 let what = event.detail.clone();

@@ -291,9 +291,9 @@ async fn call<C: Commands, const VERSION: u16>(mut caller: Caller, habits: Habit
     let mut version = 0;
     for _ in 0..=caller.rng.below(30) {
         caller.pause().await;
-        let found = match session.filter(|_| caller.rng.chance(1, 4)) {
-            Some(session) => machine.query(session).await,
-            None => {
+        let found = match session {
+            Some(session) if caller.rng.chance(1, 4) => machine.query(session).await,
+            _ => {
                 let command = C::narrow(draw_command(&mut caller.rng, habits)).into();
                 machine.send(C::narrow(command)).await.map(|(own, account, in_effect, _)| {
                     version = in_effect.max(version).min(habits.highest);

@@ -140,8 +140,13 @@ impl Operator {
         };
         let is_decisive = voters.len() == 3 && diverged.is_subset(&voters) && 6 * self.longest_task < TIMEOUT;
         let absent = voters.difference(&diverged).min_by_key(|_| rng.next_u64());
-        let absent = absent.filter(|_| is_decisive && rng.chance(1, 2)).map(|server| self.server(*server));
-        absent.iter().for_each(SimServer::crash);
+        let absent = match absent {
+            Some(server) if is_decisive && rng.chance(1, 2) => Some(self.server(*server)),
+            _ => None,
+        };
+        if let Some(server) = &absent {
+            server.crash();
+        }
         self.install(&diverged, &build, true);
         if let Some(absent) = absent {
             world.sleep(PATIENCE).await;

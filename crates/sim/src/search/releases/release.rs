@@ -93,12 +93,12 @@ async fn call<M: Machine>(mut caller: Caller, command: Draw<M::Command>, query: 
     let machine = caller.client.machine::<M>(NAME);
     for _ in 0..=caller.rng.below(30) {
         caller.pause().await;
-        let result = match query.as_ref().filter(|_| caller.rng.chance(1, 4)) {
-            Some(query) => {
+        let result = match &query {
+            Some(query) if caller.rng.chance(1, 4) => {
                 let send = machine.query(query(&mut caller.rng));
                 send.await.map(drop)
             }
-            None => machine.send(command(&mut caller.rng)).await.map(drop),
+            _ => machine.send(command(&mut caller.rng)).await.map(drop),
         };
         if result.is_err_and(|error| !caller.may_continue(&error)) {
             return;

@@ -117,7 +117,9 @@ impl Rollout {
                 }
             }
             world.lock().newer_program = (!self.is_calm && index > 0).then(|| release.machines.clone());
-            world.lock().machines.values_mut().for_each(|machine| machine.has_newer_program = false);
+            for machine in world.lock().machines.values_mut() {
+                machine.has_newer_program = false;
+            }
             for place in shuffled(if index > 0 { servers.len() } else { 0 }, &mut rng) {
                 world.sleep(Duration::from_micros(rng.below(longest_pause))).await;
                 let Some(server) = servers.get(place) else { continue };
@@ -173,10 +175,14 @@ impl Rollout {
     async fn restart_all_and_empty_one(&self, rng: &mut SeededRng) {
         let servers = self.world.servers();
         let voters = self.world.inner().config.voters;
-        servers.iter().for_each(SimServer::crash);
+        for server in servers.iter() {
+            server.crash();
+        }
         let mut others = shuffled(servers.len(), rng).into_iter().filter_map(|at| servers.get(at));
         others.find(|server| voters >= 3 || server.id().number() > voters).inspect(|it| it.wipe_disk());
-        servers.iter().for_each(SimServer::restart);
+        for server in servers.iter() {
+            server.restart();
+        }
         self.demand("not all servers serve without the old code", None).await;
     }
 

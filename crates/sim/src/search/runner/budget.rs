@@ -26,7 +26,9 @@ impl Budget {
 
     /// Records a run, after which the shortest failing run has this many `faults`.
     pub(super) fn spend(&mut self, polls: u64, faults: usize) {
-        if let Some(line) = self.count(polls, faults).filter(|_| io::stderr().is_terminal()) {
+        if let Some(line) = self.count(polls, faults)
+            && io::stderr().is_terminal()
+        {
             // Unlike `eprintln!`, this is not captured until the test has ended.
             let test = std::thread::current();
             _ = io::stderr().write_all(format!("{}: {line}\n", test.name().unwrap_or("test")).as_bytes());

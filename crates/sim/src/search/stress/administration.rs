@@ -51,7 +51,9 @@ impl Trial<'_> {
         self.world.inner().checker().disable();
         let servers = self.world.servers();
         let voters = self.world.inner().config.voters;
-        servers.iter().for_each(SimServer::wipe_disk);
+        for server in servers.iter() {
+            server.wipe_disk();
+        }
         for server in &servers {
             self.world.sleep(Duration::from_millis(self.rng.below(1_000))).await;
             server.restart();
@@ -93,26 +95,38 @@ impl Trial<'_> {
         let (quorum, behind) = servers.split_at(voters / 2 + 1);
         let (restored, complete) = quorum.split_first().ok_or("there is no server")?;
         self.world.apply(Fault::CopyDirectory(restored.id()));
-        behind.iter().for_each(SimServer::crash);
+        for server in behind.iter() {
+            server.crash();
+        }
         for _ in 0..self.between(1, 3) {
-            quorum.iter().for_each(SimServer::bounce);
+            for server in quorum.iter() {
+                server.bounce();
+            }
             self.write_to_ledger().await?;
         }
-        quorum.iter().for_each(SimServer::crash);
+        for server in quorum.iter() {
+            server.crash();
+        }
         self.world.apply(Fault::RestoreDirectory(restored.id()));
         self.world.accept_disk_contents();
-        behind.iter().chain([restored]).for_each(SimServer::restart);
+        for server in behind.iter().chain([restored]) {
+            server.restart();
+        }
         self.write_to_ledger().await?;
         // The servers in `complete` must stop when they find that their history conflicts with the ensemble's. In the second
         // iteration they are cut off from all other servers, but must remember the conflict and stop again.
         for _ in 0..2 {
-            complete.iter().for_each(SimServer::restart);
+            for server in complete.iter() {
+                server.restart();
+            }
             let has_stopped =
                 |server: &SimServer| server.exit_reason().is_some_and(|why| why.contains("two histories"));
             let all_have_stopped = || complete.iter().all(has_stopped);
             wait_until(self.world, "servers with a divergent history to stop", START_TIME, all_have_stopped)
                 .await?;
-            complete.iter().for_each(SimServer::isolate);
+            for server in complete.iter() {
+                server.isolate();
+            }
         }
         self.world.leader().await.bounce();
         self.write_to_ledger().await?;
@@ -143,7 +157,9 @@ impl Trial<'_> {
         storage.write(WriteBatch { ops: vec![LogOp::Membership(membership)] }).await?;
         drop(storage);
         // The stranger has the highest epoch, so as a voter it would win the next election.
-        self.world.servers().iter().for_each(SimServer::bounce);
+        for server in self.world.servers().iter() {
+            server.bounce();
+        }
         self.with_timeout(START_TIME, "a write", self.world.client().set("/own", "").into_future()).await??;
         self.world.sleep(RETURN_TIME).await;
         demand(self.world.servers().iter().all(SimServer::is_running), || "a server has stopped".to_owned())?;
@@ -179,7 +195,9 @@ impl Trial<'_> {
         for server in self.world.servers() {
             self.replace_data(&server, epoch, [node.clone()]).await?;
         }
-        self.world.servers().iter().for_each(SimServer::restart);
+        for server in self.world.servers().iter() {
+            server.restart();
+        }
         let client = self.world.client();
         let mut previous = node.path;
         let writes = async {

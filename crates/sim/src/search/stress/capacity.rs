@@ -143,7 +143,10 @@ impl Trial<'_> {
         // The later write may be refused too, if the background workload uses up the leader's limit of outstanding proposals.
         // Then the check is skipped.
         let is_passed = ask(&mut connection, numbered(count + 1)).await?.result.is_ok();
-        let Some((id, first)) = refused.filter(|_| is_passed) else { return Ok(()) };
+        if !is_passed {
+            return Ok(());
+        }
+        let Some((id, first)) = refused else { return Ok(()) };
         let second = ask(&mut connection, numbered(id)).await?.result;
         demand(second.as_ref() == Err(&first), || format!("a write got {first:?}, its retry {second:?}"))
     }

@@ -32,7 +32,9 @@ impl Trial<'_> {
         if hung.id() == self.leader.id() && self.rng.chance(1, 2) {
             // Cut off followers until the leader has only a bare quorum. Then every commit needs the leader's disk.
             let cut = usize::try_from((config.voters - 1) / 2)?;
-            others.iter().take(cut).for_each(|other| hung.partition(other));
+            for other in others.iter().take(cut) {
+                hung.partition(other);
+            }
             self.world.sleep(limit * 2).await;
             limit = config.timing.tick * config.timing.init_limit + config.timing.notification_max;
         }
@@ -60,7 +62,9 @@ impl Trial<'_> {
         // The leader will be cut off from `current`. Then it needs all of `behind` for a quorum, and must read its log
         // to send them the entries that they missed.
         let (current, behind) = followers.split_at(followers.len() / 2);
-        behind.iter().for_each(SimServer::crash);
+        for server in behind.iter() {
+            server.crash();
+        }
         let client = self.client_of(leader.id());
         for _ in 0..self.between(10, 50) {
             client.set("/", "").await?;
@@ -69,9 +73,13 @@ impl Trial<'_> {
         // hide the effect of the hung read.
         self.world.sleep(RETURN_TIME * 2).await;
         leader.hang_disk();
-        behind.iter().for_each(SimServer::restart);
+        for server in behind.iter() {
+            server.restart();
+        }
         self.world.sleep(Duration::from_millis(100 + self.rng.below(200))).await;
-        current.iter().for_each(|follower| leader.partition(follower));
+        for follower in current.iter() {
+            leader.partition(follower);
+        }
         let limit = config.timing.tick * config.timing.init_limit * 2;
         wait_until(self.world, "the leader to give up", limit, || !is_serving(leader)).await?;
         leader.rejoin();
@@ -139,7 +147,9 @@ impl Trial<'_> {
         absent.retain(|server| server.id() != damaged.id() && has_role(server, Role::Following));
         let tolerated = usize::try_from((self.world.inner().config.voters - 1) / 2)?;
         absent.truncate(if self.rng.chance(1, 2) { tolerated } else { 0 });
-        absent.iter().for_each(SimServer::crash);
+        for server in absent.iter() {
+            server.crash();
+        }
         let absence = Duration::from_millis(self.rng.below(1_000));
         // The fault is found only after further writes: servers compare their states only after a change, and they
         // notice wrong data only when they take a snapshot.
@@ -153,7 +163,11 @@ impl Trial<'_> {
         // The invariant `NodeRuns` fails if any undamaged server stops. `ReplicaEquality` fails if the fault survives the
         // restart.
         self.world.flip_memory(damaged.id(), fault);
-        let returns = self.world.sleep(absence).map(|()| absent.iter().for_each(SimServer::restart));
+        let returns = self.world.sleep(absence).map(|()| {
+            for server in absent.iter() {
+                server.restart();
+            }
+        });
         join(write(), returns).await.0?;
         try_join_all(absent.iter().map(|server| self.await_caught_up(server))).await?;
         write().await?;
@@ -161,7 +175,9 @@ impl Trial<'_> {
         damaged.restart();
         self.await_caught_up(&damaged).await?;
         let servers = self.world.servers();
-        servers.iter().for_each(SimServer::bounce);
+        for server in servers.iter() {
+            server.bounce();
+        }
         write().await?;
         try_join_all(servers.iter().map(|server| self.await_caught_up(server))).await.map(drop)
     }

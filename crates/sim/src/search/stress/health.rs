@@ -53,10 +53,12 @@ impl Trial<'_> {
         match kind {
             0 => self.leader.partition(&self.learner),
             1 => self.impair(&self.leader, Outage::Impaired(Impairment::Flaps(time))),
-            _ => self.world.servers().iter().for_each(|other| {
-                self.world.apply(Fault::Link(leader, other.id(), slow));
-                self.world.apply(Fault::Link(other.id(), leader, slow));
-            }),
+            _ => {
+                for other in self.world.servers().iter() {
+                    self.world.apply(Fault::Link(leader, other.id(), slow));
+                    self.world.apply(Fault::Link(other.id(), leader, slow));
+                }
+            }
         }
         let limit = if kind == 0 { 4 * SECOND } else { 60 * SECOND };
         let has_moved = || !has_role(&self.leader, Role::Leading) && is_serving(&self.learner);
@@ -93,9 +95,13 @@ impl Trial<'_> {
         let server = self.any_server();
         let client = self.session_at(&server, 5 * SECOND).await?;
         let servers = self.world.servers();
-        servers.iter().for_each(SimServer::isolate);
+        for server in servers.iter() {
+            server.isolate();
+        }
         self.world.sleep(Duration::from_millis(6_000 + self.rng.below(9_000))).await;
-        servers.iter().for_each(SimServer::rejoin);
+        for server in servers.iter() {
+            server.rejoin();
+        }
         self.with_timeout(2 * RETURN_TIME, "the next write", client.set("/", "").into_future()).await??;
         Ok(())
     }
@@ -155,7 +161,9 @@ impl Trial<'_> {
         for server in &minority {
             // With a slow clock, the server notices nothing for a long time.
             self.world.apply(Fault::ClockRate(server.id(), 50_000));
-            majority.iter().for_each(|other| server.partition(other));
+            for other in majority.iter() {
+                server.partition(other);
+            }
         }
         let writer = self.client_of(majority.first().ok_or("there is no follower")?.id());
         self.with_timeout(RETURN_TIME, "a write", writer.set("/own", "new").into_future()).await??;
@@ -180,7 +188,9 @@ impl Trial<'_> {
 
     fn impair(&self, server: &SimServer, outage: Outage) {
         for other in self.world.servers() {
-            outage.impairments(server.id(), other.id()).for_each(|fault| self.world.apply(fault));
+            for fault in outage.impairments(server.id(), other.id()) {
+                self.world.apply(fault);
+            }
         }
     }
 

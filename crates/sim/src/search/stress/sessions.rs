@@ -28,9 +28,13 @@ impl Trial<'_> {
         let write = || holder.set("/lock", "").into_future();
         self.with_timeout(limit, "the holder's write", write()).await??;
         self.leader.rejoin();
-        self.world.servers().iter().for_each(SimServer::crash);
+        for server in self.world.servers().iter() {
+            server.crash();
+        }
         self.world.sleep(SHORT_SESSION * 2 + Duration::from_millis(self.rng.below(5_000))).await;
-        self.world.servers().iter().for_each(SimServer::restart);
+        for server in self.world.servers().iter() {
+            server.restart();
+        }
         self.with_timeout(RETURN_TIME, "the holder's write after an outage", write()).await??;
         Ok(())
     }

@@ -306,7 +306,9 @@ impl Case {
         world.sleep_until(self.until).await;
         if world.counters().committed == 0 {
             // Servers configured with different voter lists may be unable to form a new ensemble, so finish their planned restarts.
-            maintenance::remaining_restarts(self).for_each(|fault| world.apply(fault));
+            for fault in maintenance::remaining_restarts(self) {
+                world.apply(fault);
+            }
         }
         world.heal(&self.final_faults.core);
         world.demand_progress(&self.final_faults.core, self.recovery_limit).await?;

@@ -117,12 +117,16 @@ impl Process {
             });
             let input = input.await.transpose()?;
             let now = self.clock.now();
-            input.into_iter().for_each(|input| consensus.handle_input(now, input));
+            if let Some(input) = input {
+                consensus.handle_input(now, input);
+            }
             consensus.handle_timeout(now);
             if next_proposal <= now.time {
                 next_proposal =
                     now.time + Duration::from_micros(1 + rng.below(self.pause.as_micros() as u64));
-                (0..1 << rng.below(3)).for_each(|_| self.propose(&mut consensus, &mut memory, &mut rng));
+                for _ in 0..1 << rng.below(3) {
+                    self.propose(&mut consensus, &mut memory, &mut rng);
+                }
             }
         }
     }

@@ -92,7 +92,9 @@ impl Servers {
     async fn run(mut self, links: LinkFaults, fault_duration: Duration) -> Result<(), Failure> {
         let world = self.world.clone();
         let all: Vec<_> = self.machines.keys().copied().collect();
-        all.iter().for_each(|server| self.start(*server));
+        for server in all.iter() {
+            self.start(*server);
+        }
         if links != LinkFaults::default() {
             self.demand_service_with(links).await?;
         }
@@ -104,7 +106,9 @@ impl Servers {
         }
         world.network().set_all_faults(links);
         for server in &all {
-            all.iter().for_each(|other| world.network().repair(*server, *other));
+            for other in all.iter() {
+                world.network().repair(*server, *other);
+            }
             world.inner().executor().resume(Actor::Server(*server));
             self.start(*server);
         }
@@ -152,8 +156,12 @@ impl Servers {
             0 => self.kill(server).then_some("crash"),
             1 => self.cut_power(server).then_some("power_loss"),
             2 if self.rng.chance(1, 3) => {
-                (1..=count).for_each(|number| _ = self.cut_power(ServerId::new(number)));
-                (1..=count).for_each(|number| self.start(ServerId::new(number)));
+                for number in 1..=count {
+                    _ = self.cut_power(ServerId::new(number));
+                }
+                for number in 1..=count {
+                    self.start(ServerId::new(number));
+                }
                 Some("power_loss_of_all")
             }
             3 => {
@@ -175,7 +183,9 @@ impl Servers {
                 let voters =
                     self.machines.keys().copied().filter(|it| *it == server || self.rng.chance(1, 2));
                 let change = ConsensusInput::ChangeVoters(VoterList::equal(voters));
-                self.orders.keys().for_each(|server| self.order(*server, change.clone()));
+                for server in self.orders.keys() {
+                    self.order(*server, change.clone());
+                }
                 Some("change_members")
             }
             9 if self.voters >= 3 && self.progress.lock().len() == self.machines.len() => {
@@ -184,11 +194,15 @@ impl Servers {
             }
             11 => {
                 let impairment = Impairment::draw(&mut self.rng);
-                self.machines.keys().for_each(|other| network.impair(server, *other, impairment));
+                for other in self.machines.keys() {
+                    network.impair(server, *other, impairment);
+                }
                 Some("impair")
             }
             _ => {
-                self.machines.keys().for_each(|other| network.repair(server, *other));
+                for other in self.machines.keys() {
+                    network.repair(server, *other);
+                }
                 executor.resume(Actor::Server(server));
                 self.start(server);
                 None
@@ -210,10 +224,10 @@ impl Servers {
     fn start(&mut self, server: ServerId) {
         let inner = self.world.inner();
         let members = self.machines.len() as u64;
-        let Some(machine) = self.machines.get_mut(&server).filter(|_| !self.orders.contains_key(&server))
-        else {
+        if self.orders.contains_key(&server) {
             return;
-        };
+        }
+        let Some(machine) = self.machines.get_mut(&server) else { return };
         let (storage, opened_before) = match machine.open() {
             Ok(opened) => opened,
             Err(error) => return self.world.report_unexpected_stop(server, &error.to_string()),
@@ -260,7 +274,7 @@ impl Servers {
     fn kill(&mut self, server: ServerId) -> bool {
         let inner = self.world.inner();
         let was_running = self.orders.remove(&server).is_some();
-        if let Some(machine) = self.machines.get(&server).filter(|_| was_running) {
+        if was_running && let Some(machine) = self.machines.get(&server) {
             inner.network.close(server);
             inner.executor().kill(Actor::Server(server));
             machine.disk.kill();

@@ -71,7 +71,9 @@ async fn partition<D: Deployment>(deployment: &D, rng: &mut SeededRng, duration:
         }
     }
     deployment.world().sleep(duration).await;
-    all.into_iter().for_each(|key| deployment.heal(key));
+    for key in all {
+        deployment.heal(key);
+    }
 }
 
 fn disturb<D: Deployment>(deployment: &D, key: D::Key) {

@@ -189,7 +189,9 @@ impl Operator<'_> {
         list.retain(|number, _| !leaving.contains(number));
         list.extend(new);
         let settings = Settings { list, ..self.settings.clone() };
-        new.keys().for_each(|number| self.site.start(*number, &settings));
+        for number in new.keys() {
+            self.site.start(*number, &settings);
+        }
     }
 
     /// Returns a list with only this member, as `change` leaves it.

@@ -48,7 +48,9 @@ impl Operator<'_> {
         }
         let mut empty: List = self.settings.list.clone();
         empty.retain(|number, _| Some(*number) != silent);
-        empty.keys().for_each(|number| self.site.wipe(*number));
+        for number in empty.keys() {
+            self.site.wipe(*number);
+        }
         let mut settings = Settings { may_found: true, ..self.settings.clone() };
         if settings.way.has_seeds() {
             settings.voters = 1 + 2 * self.rng.below(2) as usize;
@@ -109,7 +111,9 @@ impl Operator<'_> {
         }
         let saved = self.end_all_processes().await?;
         let hosts: Vec<_> = self.members().into_iter().filter_map(|number| self.site.host(number)).collect();
-        hosts.iter().for_each(|host| host.set_faulty_build(true));
+        for host in hosts.iter() {
+            host.set_faulty_build(true);
+        }
         self.settings.release = Some(faulty);
         match &saved {
             Some(saved) => self.restore_in_place(saved).await?,
@@ -123,7 +127,9 @@ impl Operator<'_> {
             }
         }
         self.stop(self.members()).await;
-        hosts.iter().for_each(|host| host.set_faulty_build(false));
+        for host in hosts.iter() {
+            host.set_faulty_build(false);
+        }
         self.settings.release = correct;
         match &saved {
             Some(saved) => {
@@ -146,7 +152,11 @@ impl Operator<'_> {
         }
         match self.rng.below(3) {
             0 => self.stop(self.members()).await,
-            1 => self.members().into_iter().for_each(|number| self.site.kill(number)),
+            1 => {
+                for number in self.members() {
+                    self.site.kill(number);
+                }
+            }
             _ => {
                 let is_rescue = self.rng.chance(1, 3);
                 let saved = self.save(is_rescue).await?;
@@ -159,7 +169,9 @@ impl Operator<'_> {
 
     /// Starts these servers, checks that none becomes ready, and deletes what they have stored.
     async fn must_wait(&self, servers: Vec<u64>, settings: &Settings) -> Outcome {
-        servers.iter().for_each(|number| self.site.start(*number, settings));
+        for number in servers.iter() {
+            self.site.start(*number, settings);
+        }
         self.allow_faults();
         self.site.world.sleep(WATCHED).await;
         self.end_faults().await;

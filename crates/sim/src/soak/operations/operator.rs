@@ -149,7 +149,9 @@ impl<'a> Operator<'a> {
     }
 
     pub(super) fn start_all(&self) {
-        self.members().into_iter().for_each(|number| self.site.start(number, &self.settings));
+        for number in self.members() {
+            self.site.start(number, &self.settings);
+        }
     }
 
     /// Stops these servers at the same time.

@@ -104,7 +104,9 @@ impl Operator<'_> {
         let way = Way { list: Listing::Seeds, parts };
         settings.list.extend(&new);
         let settings = Settings { way, voters: 3, may_found: true, ..settings };
-        new.keys().for_each(|number| self.site.start(*number, &settings));
+        for number in new.keys() {
+            self.site.start(*number, &settings);
+        }
         self.site.world.sleep(WATCHED).await;
         for number in new.keys() {
             if self.site.ask(*number, async |_| Ok(())).await.is_ok() {
@@ -196,7 +198,7 @@ impl Operator<'_> {
 
     fn own_storage(&self, number: u64) -> Option<MemoryStorage> {
         let storage = self.site.with(number, |computer| computer.stores.open(&self.settings.dir));
-        storage.filter(|_| self.settings.way.parts == Parts::OwnStorage)
+        if self.settings.way.parts == Parts::OwnStorage { storage } else { None }
     }
 
     /// Ends the faults, and draws a member that has logged all acknowledged writes. Returns it with these writes.
@@ -212,7 +214,7 @@ impl Operator<'_> {
     pub(super) async fn save(&mut self, is_rescue: bool) -> Outcome<Saved> {
         let (number, writes) = self.choose_source().await?;
         let dir = self.settings.dir.clone();
-        if let Some(storage) = self.own_storage(number).filter(|_| is_rescue) {
+        if is_rescue && let Some(storage) = self.own_storage(number) {
             self.stop([number]).await;
             let rescue =
                 async move |storage: MemoryStorage| backup::rescue_from(&storage, BACKUP).await.map(drop);

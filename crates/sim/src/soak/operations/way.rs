@@ -110,7 +110,10 @@ impl Way {
 
     pub(super) fn draw(rng: &mut SeededRng) -> Self {
         let is_binary = rng.chance(1, 8);
-        Self::all().min_by_key(|_| rng.next_u64()).filter(|_| !is_binary).unwrap_or(Self::BINARY)
+        match Self::all().min_by_key(|_| rng.next_u64()) {
+            Some(way) if !is_binary => way,
+            _ => Self::BINARY,
+        }
     }
 
     pub(super) fn has_seeds(self) -> bool {
@@ -220,7 +223,9 @@ impl Settings {
         }
         config.set_waits_for_sync(self.waits_for_sync);
         self.drawn.of_server(number).apply_to(&mut config);
-        self.release.into_iter().for_each(|release| config.set_machines(release.machines()));
+        if let Some(release) = self.release {
+            config.set_machines(release.machines());
+        }
         simulate_machines(&mut config);
         let peers = addresses(&self.list).into_iter().map(|(id, at)| (ServerId::new(id), at)).collect();
         let transport = Arc::new(own_parts::links(number, port, &peers)?);

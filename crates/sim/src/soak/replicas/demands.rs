@@ -230,7 +230,9 @@ fn violated_by_votes(service: &Service, invariant: &'static str) {
 /// Demands that each replica has all acknowledged writes.
 pub(super) async fn writes_are_kept(service: &Service) {
     let desired = service.desired();
-    desired.iter().for_each(|index| service.with(*index, |replica| replica.order(Order::FindWrites)));
+    for index in desired.iter() {
+        service.with(*index, |replica| replica.order(Order::FindWrites));
+    }
     let have_found = |state: &State| {
         state.replicas.iter().all(|replica| !replica.is_desired || replica.process.has_found_writes)
     };
@@ -250,7 +252,7 @@ pub(super) async fn both_ensembles_report(service: &Service) {
             let leader = {
                 let state = service.lock();
                 let all_lead = clusters.iter().all(|cluster| state.leader_of(*cluster).is_some());
-                state.leader_of(cluster).filter(|_| all_lead).map(|(index, _)| index)
+                if all_lead { state.leader_of(cluster).map(|(index, _)| index) } else { None }
             };
             let node = leader.and_then(|index| {
                 service.with(index, |replica| replica.process.server.as_ref()?.1.upgrade())

@@ -55,5 +55,8 @@ pub(super) fn victim(service: &Service, rng: &mut SeededRng) -> Option<usize> {
     let state = service.lock();
     let leader =
         state.foundings.serving().and_then(|cluster| state.leader_of(cluster)).map(|(index, _)| index);
-    leader.filter(|_| rng.chance(1, 3)).or_else(|| running.get(below(rng, running.len().max(1))).copied())
+    if leader.is_some() && rng.chance(1, 3) {
+        return leader;
+    }
+    running.get(below(rng, running.len().max(1))).copied()
 }

@@ -67,7 +67,9 @@ impl Swarm {
         let servers = setup.services.first().map_or((0, 0), size);
         let report = SwarmReport::of_story(&world, servers, join_all(services.iter().map(operate)));
         world.end();
-        services.iter().for_each(Service::end);
+        for service in services.iter() {
+            service.end();
+        }
         report
     }
 }

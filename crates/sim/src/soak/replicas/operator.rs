@@ -195,12 +195,12 @@ impl<'a> Operator<'a> {
                 .replicas
                 .iter()
                 .position(|replica| !replica.is_desired && !replica.host.is_running());
-            match removed.filter(|_| service.setup.has_disks) {
-                Some(index) => {
+            match removed {
+                Some(index) if service.setup.has_disks => {
                     service.with(index, |replica| replica.is_desired = true);
                     service.revive(index);
                 }
-                None => drop(add_replica(service)),
+                _ => drop(add_replica(service)),
             }
         }
     }
@@ -225,7 +225,10 @@ impl<'a> Operator<'a> {
         let service = self.service;
         let all = self.shuffled();
         let voters = pick(&mut self.rng, [1, 3, 5]);
-        let Some(caller) = all.first().filter(|_| voters <= all.len()) else { return };
+        if voters > all.len() {
+            return;
+        }
+        let Some(caller) = all.first() else { return };
         if voters == service.lock().setting || self.rng.chance(1, 2) {
             self.begin("set_voters", format!("{voters}"));
             service.with(*caller, |replica| replica.order(Order::SetVoters(voters)));
@@ -280,7 +283,9 @@ impl<'a> Operator<'a> {
             return;
         }
         self.begin("lose_machines", format!("{lost:?}"));
-        lost.iter().for_each(|index| crash(service, &mut self.rng, *index));
+        for index in lost.iter() {
+            crash(service, &mut self.rng, *index);
+        }
         if has_quorum && setup.is_calm && setup.replace_after.is_some() && self.rng.chance(1, 2) {
             demands::votes_move(service).await;
         }
@@ -418,7 +423,9 @@ impl<'a> Operator<'a> {
 
     fn install(&self, index: usize, image: &Image) {
         let disk = self.service.with(index, |replica| replica.host.disk(DIR));
-        image.iter().for_each(|(name, contents)| disk.put_file(name, contents));
+        for (name, contents) in image.iter() {
+            disk.put_file(name, contents);
+        }
     }
 
     async fn sleep_up_to(&mut self, longest: Duration) {

@@ -259,7 +259,7 @@ impl Monitor for Program {
         }
         let mut state = service.lock();
         let is_first_founder = !state.foundings.contains(cluster);
-        if let Some(own) = state.replicas.get(self.index).filter(|_| is_first_founder) {
+        if is_first_founder && let Some(own) = state.replicas.get(self.index) {
             let known = state
                 .replicas
                 .iter()
@@ -302,7 +302,7 @@ impl Monitor for Program {
             replica.is_restored &= !status.serving;
             let since = replica.process.serving_since;
             replica.process.serving_since = status.serving.then(|| since.unwrap_or(now));
-            replica.member.filter(|_| status.serving && since.is_none())
+            if status.serving && since.is_none() { replica.member } else { None }
         });
         let Some((cluster, _)) = begins_to_serve else { return };
         let mut state = service.lock();

@@ -88,7 +88,7 @@ impl Open {
 impl Drop for Open {
     fn drop(&mut self) {
         let must_succeed = self.service.lock().requests_must_succeed;
-        if let Some(failure) = self.failure.as_ref().filter(|_| must_succeed) {
+        if must_succeed && let Some(failure) = self.failure.as_ref() {
             self.service.violated(
                 "RequestsSucceed",
                 &format!("a request at replica {} fails: {failure}", self.index),

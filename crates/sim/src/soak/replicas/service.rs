@@ -257,7 +257,9 @@ impl State {
     /// Ends the work of all clients.
     pub(super) fn rest_clients(&mut self) {
         self.clients_rest = true;
-        self.waiting.iter().for_each(Waker::wake_by_ref);
+        for waker in self.waiting.iter() {
+            waker.wake_by_ref();
+        }
     }
 
     /// Returns whether all desired replicas are ready.

@@ -112,7 +112,9 @@ impl WorldSetup {
                 ..Setup::draw(rng)
             };
             services.push(Setup { domain: NEIGHBOUR, is_named, uses_tls, ..small });
-            services.iter_mut().for_each(|service| service.uses_host_names &= rng.chance(1, 4));
+            for service in services.iter_mut() {
+                service.uses_host_names &= rng.chance(1, 4);
+            }
         }
         let addresses = pick(rng, [Addresses::New, Addresses::Kept, Addresses::Reused]);
         let conditions = Conditions {

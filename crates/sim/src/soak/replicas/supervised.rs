@@ -117,7 +117,9 @@ async fn produce(service: &Service, queue: Queue, run: Run) -> Result<(), BoxErr
         let numbers = [(); 5].map(|()| service.items.new_item());
         let add = |multi: Multi, number: &u64| multi.enqueue(&queue, number.to_be_bytes());
         run.term().write(|multi| numbers.iter().fold(multi, add)).await?;
-        numbers.into_iter().for_each(|number| service.items.put(number));
+        for number in numbers {
+            service.items.put(number);
+        }
     }
     reach(RunStage::Completing);
     // The other runs leave their completion to the recipe.

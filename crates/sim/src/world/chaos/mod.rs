@@ -297,7 +297,9 @@ impl World {
         let hit = || poll_fn(|context| chaos.poll(context, |state| !state.hits.is_empty()));
         while let Either::Left(_) = select(hit(), executor.sleep_until(began + after)).await {
             let hits = chaos.lock().take_hits();
-            hits.into_iter().for_each(|(strike, call)| self.inject(began, strike, &call));
+            for (strike, call) in hits {
+                self.inject(began, strike, &call);
+            }
         }
     }
 
@@ -333,7 +335,7 @@ impl World {
         }
         let timeline = self.inner().timeline.lock();
         let of_clients =
-            timeline.clients.values().map(|client| client.session.filter(|_| client.is_connected));
+            timeline.clients.values().map(|client| if client.is_connected { client.session } else { None });
         of_clients.collect::<BTreeSet<_>>() == timeline.sessions.keys().copied().map(Some).collect()
     }
 

@@ -38,7 +38,9 @@ pub(crate) fn shrink(mut struck: Vec<Strike>, mut attempt: impl FnMut(Vec<Strike
         let mut fewer: Vec<_> =
             (0..).zip(&struck).filter(|(index, _)| keeps(*index)).map(|(_, it)| it.clone()).collect();
         let delay = if turn < count { Duration::ZERO } else { up_to(rng, Duration::from_millis(300)) };
-        fewer.iter_mut().for_each(|strike| strike.after += delay);
+        for strike in fewer.iter_mut() {
+            strike.after += delay;
+        }
         match Some(fewer).filter(|fewer| !fewer.is_empty()).and_then(&mut attempt) {
             Some(fewer) => {
                 struck = fewer;

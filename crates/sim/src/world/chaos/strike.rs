@@ -89,7 +89,9 @@ impl Strike {
             after += up_to(rng, gap * 2);
         }
         // There may be no calls.
-        strikes.last_mut().into_iter().for_each(|last| last.moment = Moment::AtOnce);
+        if let Some(last) = strikes.last_mut() {
+            last.moment = Moment::AtOnce;
+        }
         strikes
     }
 

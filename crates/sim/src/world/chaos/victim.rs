@@ -62,7 +62,9 @@ impl Victim {
                 Effect::PowerLoss => server.power_loss(),
                 Effect::Pause => server.pause(),
                 Effect::Lag => {
-                    world.servers().iter().for_each(|other| world.apply(Fault::Hold(other.id(), server.id())))
+                    for other in world.servers().iter() {
+                        world.apply(Fault::Hold(other.id(), server.id()));
+                    }
                 }
                 _ => server.isolate(),
             },
@@ -94,10 +96,11 @@ impl Victim {
             Self::Server(server) => match effect {
                 Effect::Crash | Effect::PowerLoss | Effect::Outage => server.restart(),
                 Effect::Pause => server.resume(),
-                Effect::Lag => world
-                    .servers()
-                    .iter()
-                    .for_each(|other| world.apply(Fault::Release(other.id(), server.id()))),
+                Effect::Lag => {
+                    for other in world.servers().iter() {
+                        world.apply(Fault::Release(other.id(), server.id()));
+                    }
+                }
                 _ => server.rejoin(),
             },
             Self::Process(process) => match effect {

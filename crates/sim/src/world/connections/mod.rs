@@ -133,7 +133,9 @@ impl ClientLinks {
     /// Breaks all connections. Both the client and the server see each connection close.
     pub(crate) fn disconnect(&self) {
         let connections = std::mem::take(&mut self.state.lock().connections);
-        connections.iter().for_each(AbortHandle::abort);
+        for handle in connections.iter() {
+            handle.abort();
+        }
     }
 
     /// Blocks all traffic, or unblocks it. While traffic is blocked, open connections stay open but deliver nothing.
@@ -141,7 +143,9 @@ impl ClientLinks {
         let mut state = self.state.lock();
         state.blocked = blocked;
         if !blocked {
-            std::mem::take(&mut state.waiting).into_iter().for_each(Waker::wake);
+            for waker in std::mem::take(&mut state.waiting) {
+                waker.wake();
+            }
         }
     }
 

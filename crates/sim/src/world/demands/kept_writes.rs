@@ -127,9 +127,10 @@ impl World {
     /// Returns [`Failure::Violated`] if a write has disappeared from the disks, or is neither served nor kept.
     pub(crate) async fn check_writes_served_or_kept(&self) -> Result<(), Failure> {
         self.check_disks_keep_writes()?;
-        let Some(leader) = self.current_leader().filter(|_| self.inner().ensembles.count() <= 1) else {
+        if self.inner().ensembles.count() > 1 {
             return Ok(());
-        };
+        }
+        let Some(leader) = self.current_leader() else { return Ok(()) };
         // A write that is acknowledged later need not be in the list.
         let acknowledged = self.inner().ledger.0.lock().acknowledged.clone();
         let client = self.process().client_of(&[leader.id()], self.client_options());
@@ -318,7 +319,9 @@ mod tests {
         run(async |world, servers| {
             world.write_to_ledger(world.now() + SOON).await;
             world.inner().checker().disable();
-            servers.iter().for_each(SimServer::wipe_disk);
+            for server in servers.iter() {
+                server.wipe_disk();
+            }
             assert_eq!(world.check_disks_keep_writes(), Ok(()));
         });
     }

@@ -465,7 +465,11 @@ mod tests {
 
     #[test]
     fn core_without_a_quorum_is_reported() {
-        let outcome = demand(|world| world.servers().iter().for_each(SimServer::isolate));
+        let outcome = demand(|world| {
+            for server in world.servers().iter() {
+                server.isolate();
+            }
+        });
         assert!(matches!(outcome, Err(Failure::TooSlow { .. })), "{outcome:?}");
     }
 

@@ -91,7 +91,10 @@ impl Ambush {
     async fn connect(&mut self) -> Option<(ServerId, ServerId)> {
         for _ in 0..ATTEMPTS {
             // A leader that has lost its quorum abstains from the next election, which then takes too long for kept clients.
-            let spared = self.world.current_leader().filter(|_| self.rng.chance(1, 2));
+            let spared = match self.world.current_leader() {
+                Some(leader) if self.rng.chance(1, 2) => Some(leader),
+                _ => None,
+            };
             let candidates = spared.map_or_else(|| self.servers(), |leader| self.others(leader.id()));
             let own = candidates.into_iter().min_by_key(|_| self.rng.next_u64())?;
             let is_connected = self.client.connect(own).await;
@@ -116,7 +119,9 @@ impl Ambush {
                 .collect(),
             _ => vec![(own, leader)],
         };
-        held.iter().for_each(|(from, to)| self.world.apply(Fault::Hold(*from, *to)));
+        for (from, to) in held.iter() {
+            self.world.apply(Fault::Hold(*from, *to));
+        }
         self.client.send_writes().await;
         self.listen_up_to(20).await;
         if self.rng.chance(2, 3) {
@@ -151,7 +156,9 @@ impl Ambush {
     /// although the client's writes have no answer, and are not lost either.
     async fn rejoin_same_leader(&mut self, own: ServerId) {
         let others = self.others(own);
-        others.iter().for_each(|other| self.world.apply(Fault::DiskHang(*other)));
+        for other in others.iter() {
+            self.world.apply(Fault::DiskHang(*other));
+        }
         self.client.send_writes().await;
         self.listen_up_to(20).await;
         if self.world.server(own.number()).status().is_some_and(|status| status.role != Role::Leading) {
@@ -163,7 +170,9 @@ impl Ambush {
             self.world.with_clock(own, |clock| clock.jump(timeout));
         }
         self.listen_up_to(100).await;
-        others.iter().for_each(|other| self.world.apply(Fault::RepairDisk(*other)));
+        for other in others.iter() {
+            self.world.apply(Fault::RepairDisk(*other));
+        }
         self.client.listen(Duration::from_millis(50)).await;
     }
 
@@ -172,7 +181,9 @@ impl Ambush {
         let others = self.others(own);
         let cut =
             if own != leader && self.rng.chance(1, 2) { Fault::PartitionOneway } else { Fault::Partition };
-        others.iter().for_each(|other| self.world.apply(cut(*other, own)));
+        for other in others.iter() {
+            self.world.apply(cut(*other, own));
+        }
         self.client.send_writes().await;
         self.listen_up_to(20).await;
         if self.rng.chance(1, 3) {
@@ -183,7 +194,9 @@ impl Ambush {
             // The others may elect a different leader meanwhile.
             self.listen_up_to(150).await;
         }
-        others.iter().for_each(|other| self.world.apply(Fault::Repair(*other, own)));
+        for other in others.iter() {
+            self.world.apply(Fault::Repair(*other, own));
+        }
         self.client.listen(self.world.inner().config.timing.tick).await;
     }
 
@@ -192,7 +205,9 @@ impl Ambush {
     async fn freeze(&mut self, own: ServerId, leader: ServerId) {
         let others = self.others(own);
         let timing = self.world.inner().config.timing.clone();
-        others.iter().for_each(|other| self.world.apply(Fault::Partition(*other, own)));
+        for other in others.iter() {
+            self.world.apply(Fault::Partition(*other, own));
+        }
         self.client.send_writes().await;
         self.listen_up_to(40).await;
         self.world.apply(Fault::Pause(own));
@@ -205,7 +220,9 @@ impl Ambush {
         if self.rng.chance(1, 3) {
             self.move_away(own).await;
         }
-        others.iter().for_each(|other| self.world.apply(Fault::Repair(*other, own)));
+        for other in others.iter() {
+            self.world.apply(Fault::Repair(*other, own));
+        }
         self.world.apply(Fault::Resume(own));
         self.client.listen(timing.tick).await;
     }

@@ -195,7 +195,11 @@ impl FinalFaults {
                     world.apply(Fault::Link(*other, server, slow));
                     world.apply(Fault::Link(server, *other, slow));
                 }
-                _ => outage.impairments(server, *other).for_each(|fault| world.apply(fault)),
+                _ => {
+                    for fault in outage.impairments(server, *other) {
+                        world.apply(fault);
+                    }
+                }
             }
         }
         match outage {

@@ -99,9 +99,9 @@ impl AllChecks {
     pub(super) fn end_runs_on(&self, host: Actor, at: Time) {
         for checks in self.all() {
             let runs = checks.state.lock().last_runs.clone();
-            runs.iter()
-                .filter(|(_, run)| run.host == host)
-                .for_each(|(server, run)| checks.end(*server, run, at));
+            for (server, run) in runs.iter().filter(|(_, run)| run.host == host) {
+                checks.end(*server, run, at);
+            }
         }
     }
 
@@ -110,11 +110,9 @@ impl AllChecks {
         for checks in self.all() {
             let mut state = checks.state.lock();
             state.hosts.remove(name);
-            state
-                .last_runs
-                .values()
-                .filter(|run| run.host == host)
-                .for_each(|run| run.is_wiped.store(true, Ordering::Relaxed));
+            for run in state.last_runs.values().filter(|run| run.host == host) {
+                run.is_wiped.store(true, Ordering::Relaxed);
+            }
         }
     }
 }

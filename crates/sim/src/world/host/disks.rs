@@ -49,8 +49,10 @@ impl Disks {
         self.0.lock().directories.remove(dir);
     }
 
-    pub(super) fn each(&self, action: impl FnMut(&SimDisk)) {
-        self.0.lock().disks.values().for_each(action);
+    pub(super) fn each(&self, mut action: impl FnMut(&SimDisk)) {
+        for disk in self.0.lock().disks.values() {
+            action(disk);
+        }
     }
 
     pub(super) fn wipe(&self) {

@@ -195,7 +195,9 @@ impl HostNetwork {
         state.cuts.heal(host);
         let held_up = std::mem::take(&mut state.held_up);
         drop(state);
-        held_up.into_iter().for_each(Waker::wake);
+        for waker in held_up {
+            waker.wake();
+        }
     }
 }
 
@@ -397,7 +399,9 @@ impl StreamNetwork for Interface {
         }
         self.executor.sleep(self.network.conditions().name_latency).await;
         let mut found = self.network.0.lock().addresses_of(host, self.executor.now());
-        if let Some(world) = self.world.upgrade().filter(|_| !self.network.0.lock().has_name(host)) {
+        if let Some(world) = self.world.upgrade()
+            && !self.network.0.lock().has_name(host)
+        {
             found.extend(quorum::addresses_of(&world, host));
         }
         let found: Vec<_> = found.iter().map(|ip| format!("{ip}:{port}")).collect();

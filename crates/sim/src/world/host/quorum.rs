@@ -42,7 +42,7 @@ pub(super) fn server_at(world: &World, ip: IpAddr) -> Option<SimServer> {
 
 /// Lets a server serve the client that has connected to `address`.
 pub(super) fn serve(world: &World, address: SocketAddr, stream: End) -> io::Result<()> {
-    let server = server_at(world, address.ip()).filter(|_| address.port() == PORT);
+    let server = if address.port() == PORT { server_at(world, address.ip()) } else { None };
     let node = server.and_then(|server| server.node()).ok_or(io::ErrorKind::ConnectionRefused)?;
     let executor = world.inner().executor().clone();
     world.inner().executor().spawn(Actor::Server(node.server()), "remote client", async move {

@@ -137,7 +137,9 @@ impl Storage for SimStorage {
             self.checker.notice_restore(self.executor.now(), self.server);
         }
         self.report(&ServerEvent::Recovered(&self.with_whole_log(&recovered).await?));
-        self.reach.iter().for_each(|reach| reach.up(self.server, &self.disk));
+        if let Some(reach) = &self.reach {
+            reach.up(self.server, &self.disk);
+        }
         Ok(recovered)
     }
 

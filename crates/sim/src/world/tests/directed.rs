@@ -29,7 +29,9 @@ fn check_without(absent: &[u64], test: impl AsyncFn(&World)) {
         ..WorldConfig::default()
     };
     check_with(0..3, &config, async |world: World| {
-        absent.iter().for_each(|server| world.server(*server).crash());
+        for server in absent.iter() {
+            world.server(*server).crash();
+        }
         world.client().create("/value", "old").await.unwrap();
         world.sleep(SECOND).await;
         test(&world).await;
@@ -146,7 +148,9 @@ fn promised(world: &World, server: &SimServer) -> Epoch {
 async fn return_to_an_overtaken_bid(world: &World, rivals: u32) {
     let [voter, overtaken, rival] = [1, 2, 3].map(|number| world.server(number));
     let before = promised(world, &voter);
-    world.servers().iter().for_each(SimServer::crash);
+    for server in world.servers().iter() {
+        server.crash();
+    }
     rival.isolate();
     voter.restart();
     overtaken.restart();

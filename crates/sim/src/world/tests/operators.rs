@@ -58,11 +58,12 @@ impl Operators {
     /// Replaces the files whose names match `which`, on a stopped server.
     fn put(&self, server: &SimServer, directory: &Directory, which: impl Fn(&str) -> bool) {
         let replace = |disk: &SimDisk| {
-            disk.files().iter().filter(|name| which(name)).for_each(|name| disk.lose_file(name));
-            directory
-                .iter()
-                .filter(|(name, _)| which(name))
-                .for_each(|(name, bytes)| disk.put_file(name, bytes));
+            for name in disk.files().iter().filter(|name| which(name)) {
+                disk.lose_file(name);
+            }
+            for (name, bytes) in directory.iter().filter(|(name, _)| which(name)) {
+                disk.put_file(name, bytes);
+            }
         };
         self.world.with_machine(server.id(), |machine| replace(&machine.disk)).unwrap();
     }
@@ -155,7 +156,9 @@ fn run(seed: u64) {
 #[test]
 fn acknowledged_writes_stay_on_a_disk_whatever_happens_to_directories() {
     let seeds = std::env::var("QUORATE_SEEDS").ok().and_then(|seeds| seeds.parse().ok()).unwrap_or(6);
-    (0..seeds).for_each(run);
+    for seed in 0..seeds {
+        run(seed);
+    }
 }
 
 #[test]

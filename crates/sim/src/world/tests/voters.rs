@@ -249,14 +249,20 @@ fn random_changes_and_crashes_lose_nothing() {
             match rng.below(4) {
                 0 => servers[rng.below(3) as usize].bounce(),
                 1 => servers[rng.below(3) as usize].pause(),
-                2 => servers.iter().for_each(SimServer::resume),
+                2 => {
+                    for server in servers.iter() {
+                        server.resume();
+                    }
+                }
                 _ => {
                     world.apply(Fault::ChangeMembers([0b1110, 0b0110, 0b1010, 0b1100][rng.below(4) as usize]))
                 }
             }
             world.sleep(Duration::from_millis(100 << rng.below(6))).await;
         }
-        servers.iter().for_each(SimServer::resume);
+        for server in servers.iter() {
+            server.resume();
+        }
         writes.await.unwrap();
         world.sleep(Duration::from_secs(10)).await;
         change(&world, MemberChange::replace_all(voters(&[1, 2, 3]))).await;

@@ -141,6 +141,8 @@ impl Key {
 /// Returns the first `len` bytes of an HMAC.
 fn hmac<M: Mac + KeyInit>(key: &[u8], parts: &[&[u8]], len: usize) -> Option<Vec<u8>> {
     let mut mac = M::new_from_slice(key).ok()?;
-    parts.iter().for_each(|part| mac.update(part));
+    for part in parts.iter() {
+        mac.update(part);
+    }
     mac.finalize().into_bytes().get(..len).map(<[u8]>::to_vec)
 }

@@ -108,7 +108,9 @@ fn replaced_keytab_reaches_all_clones() {
     let service = service();
     let renewed = Attempt { service_key: 3, ..GOOD };
     let mut keytab = keytab();
-    keytab.iter_mut().rev().take(32).for_each(|byte| *byte = 3);
+    for byte in keytab.iter_mut().rev().take(32) {
+        *byte = 3;
+    }
     assert!(service.replace_keytab(&keytab[..9]).is_err() && log_in(&service, &renewed.token(), 2).is_err());
     service.clone().replace_keytab(&keytab).unwrap();
     assert!(log_in(&service, &renewed.token(), 2).is_ok() && log_in(&service, &GOOD.token(), 2).is_err());

@@ -107,7 +107,9 @@ fn missing_epoch_is_found_by_the_digest() {
     transaction.put_i32(1);
     transaction.put_i64(1 << 32 | 1);
     transaction.put_i64(0);
-    [-10, 4_000, 2].into_iter().for_each(|number| transaction.put_i32(number));
+    for number in [-10, 4_000, 2] {
+        transaction.put_i32(number);
+    }
     transaction.put_i64(12_345);
     let mut log = BytesMut::from(&b"ZKLG\0\0\0\x02\0\0\0\0\0\0\0\0"[..]);
     log.put_i64(adler2::adler32_slice(&transaction).into());

@@ -197,7 +197,9 @@ async fn tls_sessions_are_resumed_only_without_client_certificates() {
     let certificate = authority.issue(&[(DnType::CommonName, "ann")], "ann.test");
     for (authorities, kind) in [(true, HandshakeKind::Full), (false, HandshakeKind::Resumed)] {
         let mut tls_config = authority.tls_config("one.test", false);
-        tls_config.client_authorities = tls_config.client_authorities.filter(|_| authorities);
+        if !authorities {
+            tls_config.client_authorities = None;
+        }
         let tls = Arc::new(ClientTls::new(&tls_config).unwrap());
         let servers =
             Servers::start(1, || ServeOptions { tls: Some(Arc::clone(&tls)), ..ServeOptions::default() })

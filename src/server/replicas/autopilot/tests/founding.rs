@@ -45,10 +45,9 @@ fn replicas_that_reach_each_other_found_one_ensemble_however_many_and_slow_they_
 fn two_groups_that_have_promised_before_they_meet_found_one_ensemble() {
     for seed in 0..100 {
         let mut net = net(seed, 6, 3, SECOND / 10);
-        net.replicas
-            .iter_mut()
-            .skip(3)
-            .for_each(|replica| replica.settings.seeds = vec!["app-3:1".to_owned()]);
+        for replica in net.replicas.iter_mut().skip(3) {
+            replica.settings.seeds = vec!["app-3:1".to_owned()];
+        }
         net.listed = 3;
         // Each group is killed as soon as two of its replicas have promised.
         let has_promised = |net: &Net, group: usize| {
@@ -56,9 +55,13 @@ fn two_groups_that_have_promised_before_they_meet_found_one_ensemble() {
         };
         net.run_until(60 * SECOND, |net| has_promised(net, 0) || has_promised(net, 1));
         let first = usize::from(has_promised(&net, 1));
-        (0..3).for_each(|number| net.kill(3 * first + number));
+        for number in 0..3 {
+            net.kill(3 * first + number);
+        }
         net.run_until(60 * SECOND, |net| has_promised(net, 1 - first));
-        (0..6).for_each(|number| net.kill(number));
+        for number in 0..6 {
+            net.kill(number);
+        }
         assert_eq!((promises(&net), net.ensembles()), (4, 0), "seed {seed}");
 
         net.listed = 6;
@@ -113,7 +116,9 @@ fn founders_that_are_absent_for_long_leave_one_ensemble_that_can_serve() {
 fn founder_waits_if_most_others_are_missing_and_is_advised_only_after_a_minute() {
     let mut net = net(1, 3, 3, SECOND / 10);
     net.run_until(60 * SECOND, |net| promises(net) == 1);
-    (1..3).for_each(|number| net.kill(number));
+    for number in 1..3 {
+        net.kill(number);
+    }
     for _ in 0..2 {
         net.add(3);
     }

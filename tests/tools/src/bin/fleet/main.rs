@@ -92,14 +92,18 @@ async fn measure_outage(fleet: &Fleet) -> Result<(), BoxError> {
     fleet.one(Role::Observing)?.client()?.put("/written", "").await?;
     let voters = [fleet.one(Role::Leading)?, fleet.one(Role::Following)?];
     let before = fleet.traffic.totals();
-    voters.iter().for_each(|voter| voter.host.crash());
+    for voter in voters.iter() {
+        voter.host.crash();
+    }
     fleet.sleep(4).await;
     row("new connections in 4 s without a quorum", fleet.traffic.totals().opened - before.opened);
     fleet.sleep(56).await;
     row("the same in a minute", fleet.traffic.totals().opened - before.opened);
     row("failed attempts to connect in that minute", fleet.traffic.totals().failed - before.failed);
 
-    voters.iter().for_each(|voter| voter.host.restart());
+    for voter in voters.iter() {
+        voter.host.restart();
+    }
     row("until all replicas and shards serve again", in_seconds(fleet.settle().await?));
     for replica in &fleet.replicas {
         replica.client()?.set("/written", "again").await?;

@@ -56,7 +56,9 @@ async fn check(world: &World, rng: &mut SeededRng, voters: u64) -> Result<(), Fa
     let majority = draw_majority(rng, voters, first_leader);
     let faulty = break_links(world, rng, &majority);
     if rng.chance(1, 3) {
-        world.servers().iter().for_each(SimServer::bounce);
+        for server in world.servers().iter() {
+            server.bounce();
+        }
     }
 
     let began = world.now();
@@ -68,7 +70,9 @@ async fn check(world: &World, rng: &mut SeededRng, voters: u64) -> Result<(), Fa
         if world.counters().epochs != epochs {
             last_change = world.now();
         }
-        writers.iter_mut().for_each(|writer| writer.sample(world.now(), samples));
+        for writer in writers.iter_mut() {
+            writer.sample(world.now(), samples);
+        }
         samples += 1;
     }
 

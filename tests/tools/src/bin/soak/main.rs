@@ -157,7 +157,10 @@ fn write_evidence(options: &Options, case: &Case, report: &SwarmReport, failed: 
         let remote = if options.remote { "--remote " } else { "" };
         let flags = if diverged { "--seeds 1 --twice" } else { "--print" };
         let again = evidence::of_story(mode, case.seed, &format!("{remote}{flags}"));
-        return report.failure.iter().for_each(|_| println!("  again:  {again}"));
+        if report.failure.is_some() {
+            println!("  again:  {again}");
+        }
+        return;
     }
     let (name, again) = match &options.plan {
         Some(file) => evidence::of_file(file),

@@ -57,7 +57,9 @@ pub fn run(swarm: &Swarm, seed: u64) -> SwarmReport {
     let shared_bytes_per_milli = rng.chance(1, 2).then(|| 5_000 << rng.below(3));
     world.network().carry_messages(max_len, shared_bytes_per_milli);
     // A server wraps its transport when it starts.
-    world.servers().iter().for_each(SimServer::bounce);
+    for server in world.servers().iter() {
+        server.bounce();
+    }
     story::run(&world, (voters, observers), Trial::new(&world, rng, links).run())
 }
 

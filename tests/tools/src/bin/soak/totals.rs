@@ -50,7 +50,9 @@ impl Totals {
         let network = &counters.network;
         self.messages += network.sent;
         let frames = [network.dropped, network.duplicated, network.reordered];
-        self.frames.iter_mut().zip(frames).for_each(|(sum, count)| *sum += count);
+        for (sum, count) in self.frames.iter_mut().zip(frames) {
+            *sum += count;
+        }
         self.transactions += counters.committed;
         self.elections += counters.epochs;
         self.events += counters.events;

@@ -250,7 +250,7 @@ fn new_leader_commits_with_the_new_voters_alone_only_if_it_knows_that_the_change
         script.persists(A, &[LogOp::Membership(joint.clone())]);
         script.writes(A, &[LogOp::Append(vec![entry(1, 2)])]);
         script.event(A, &ServerEvent::Down);
-        let known = Membership { previous: joint.previous.clone().filter(|_| !is_complete), ..joint };
+        let known = Membership { previous: if is_complete { None } else { joint.previous.clone() }, ..joint };
         script.persists(B, &[LogOp::Membership(known), LogOp::Append(vec![entry(1, 2)])]);
         script.persists(B, &epochs(2));
         script.expect_sound();

@@ -41,8 +41,11 @@ impl ReferenceTree {
                     let all = children.len();
                     children.truncate(*limit as usize);
                     let more = children.len() < all;
-                    let next =
-                        children.last().filter(|_| more).map(|(ordinal, _)| ChildCursor::new(*ordinal));
+                    let next = if more {
+                        children.last().map(|(ordinal, _)| ChildCursor::new(*ordinal))
+                    } else {
+                        None
+                    };
                     let names = children.into_iter().map(|(_, name)| name).collect();
                     ReadResult::ChildrenPage { names, next, stat: node.stat }
                 })

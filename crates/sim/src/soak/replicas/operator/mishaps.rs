@@ -44,7 +44,9 @@ impl Operator<'_> {
     async fn roll_out_a_failing_release(&mut self) {
         let service = self.service;
         let (old, new) = self.surge("failing_release").await;
-        new.iter().for_each(|index| service.with(*index, |replica| replica.flaw = Some(Flaw::TaskFails)));
+        for index in new.iter() {
+            service.with(*index, |replica| replica.flaw = Some(Flaw::TaskFails));
+        }
         let signalled = service.world.now();
         join_all(old.iter().map(|index| remove(service, *index, Order::Stop))).await;
         // With slow names, the new replicas can exit before the leader learns that all others stop. A voter then waits in vain.
@@ -70,9 +72,13 @@ impl Operator<'_> {
         let service = self.service;
         let (old, new) = self.surge("slow_takers").await;
         let busy = async {
-            new.iter().for_each(|index| service.pause(*index));
+            for index in new.iter() {
+                service.pause(*index);
+            }
             service.world.sleep(millis(self.rng.below(12_000))).await;
-            new.iter().for_each(|index| service.heal(*index));
+            for index in new.iter() {
+                service.heal(*index);
+            }
         };
         join(busy, join_all(old.iter().map(|index| remove(service, *index, Order::Stop)))).await;
         demands::quorum_is_left(service);

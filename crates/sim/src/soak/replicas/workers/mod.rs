@@ -79,13 +79,17 @@ impl Workers {
     /// Kills the workers and the rival, which ends all demands on them.
     pub(super) fn stop(&self) {
         self.is_stopped.store(true, Ordering::Relaxed);
-        self.hosts().for_each(Host::crash);
+        for host in self.hosts() {
+            host.crash();
+        }
     }
 
     /// Restarts each process that exits, and records the outages of each worker.
     async fn supervise(self) {
         while !self.is_stopped.load(Ordering::Relaxed) {
-            self.hosts().filter(|host| !host.is_running()).for_each(Host::restart);
+            for host in self.hosts().filter(|host| !host.is_running()) {
+                host.restart();
+            }
             let available = quorum::available_hosts(&self.service);
             for (worker, host) in &self.workers {
                 worker.observe(host, &available);

@@ -233,7 +233,9 @@ mod tests {
     /// Returns the outcome of a world in which three clients use `recipe`, and `meddle` runs after a while.
     fn outcome(recipe: Recipe, meddle: impl AsyncFn(&World)) -> Result<(), Failure> {
         let world = World::new(7);
-        (0..3).for_each(|process| world.apply(Fault::Contend(process, recipe, Duration::from_secs(8))));
+        for process in 0..3 {
+            world.apply(Fault::Contend(process, recipe, Duration::from_secs(8)));
+        }
         let outcome = world.run(async {
             world.sleep(Duration::from_secs(3)).await;
             meddle(&world).await;

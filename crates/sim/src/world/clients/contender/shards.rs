@@ -63,10 +63,9 @@ impl World {
     ///
     /// Each step may take `limit`. The check ends early if a recipe reports an error, which a tiny limit can cause.
     pub(crate) async fn check_shards(&self, contenders: &[u64], servers: &[ServerId], limit: Duration) {
-        contenders
-            .iter()
-            .filter_map(|number| self.process_numbered(*number))
-            .for_each(|process| process.kill());
+        for process in contenders.iter().filter_map(|number| self.process_numbered(*number)) {
+            process.kill();
+        }
         let _ended_early = self.move_shards(servers, limit).await;
     }
 

@@ -79,7 +79,10 @@ impl Worker {
 
     /// Adds an operation to `multi`. Also returns why it must be refused, if it must.
     fn draw_change(&mut self, multi: Multi, path: &str, node: &OwnNode) -> (Multi, Option<ErrorCode>) {
-        let (czxid, mzxid) = node.current.filter(|_| self.rng.chance(1, 2)).unwrap_or(node.earlier);
+        let (czxid, mzxid) = match node.current {
+            Some(current) if self.rng.chance(1, 2) => current,
+            _ => node.earlier,
+        };
         match (self.rng.below(4), node.current) {
             (0, current) => (multi.check_absent(path), current.map(|_| ErrorCode::NodeExists)),
             (1, Some((_, actual))) => (

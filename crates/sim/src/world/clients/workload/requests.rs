@@ -75,7 +75,10 @@ impl Worker {
                 };
                 let mode = CreateMode { lifetime, sequential: self.rng.chance(1, 4) };
                 // The parents of recipes have no data.
-                let data = self.data().filter(|_| lifetime != Lifetime::Container || self.rng.chance(1, 2));
+                let data = match self.data() {
+                    Some(data) if lifetime != Lifetime::Container || self.rng.chance(1, 2) => Some(data),
+                    _ => None,
+                };
                 Write::Create { path, data, acl: self.acl(), mode }
             }
             5 | 6 => Write::SetData { path, data: self.data(), expected: self.expected() },

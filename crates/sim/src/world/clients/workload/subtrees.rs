@@ -57,7 +57,9 @@ impl Worker {
             let ended = match select(pin!(reading), pin!(self.change_subtree(client, root))).await {
                 Either::Left((ended, _)) | Either::Right((ended, _)) => ended,
             };
-            items.iter().for_each(|(item, seen)| self.check_item(&mut check, item, *seen));
+            for (item, seen) in items.iter() {
+                self.check_item(&mut check, item, *seen);
+            }
             ended?;
         }
         // A stream that never catches up keeps the client from finishing, which liveness mode reports.
