@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Checks other targets than Linux, from Linux.
 #
-#   scripts/targets.sh wasm       runs three peers as WebAssembly, built without a C compiler; needs node
+#   scripts/targets.sh wasm       runs three peers as WebAssembly, built without a C compiler; needs Node.js 26
 #   scripts/targets.sh macos      type-checks the workspace, except for a benchmark that needs Linux
 #   scripts/targets.sh windows    runs the library's unit tests and three examples; needs Wine, MinGW, iproute2 and root
 #
@@ -14,6 +14,7 @@ need() { for program; do command -v "$program" >/dev/null || { echo "$program is
 
 wasm() {
     need node
+    node -e 'process.exit(parseInt(process.versions.node) >= 26 ? 0 : 1)' || { echo 'needs Node.js 26 or newer' >&2; exit 77; }
     CC_wasm32_unknown_unknown=false cargo build --locked --ignore-rust-version -p quorate-examples --example three_peers --target wasm32-unknown-unknown
     node -e 'WebAssembly.instantiate(fs.readFileSync(process.argv[1])).then(({ instance }) => process.exit(instance.exports.main(0, 0)))' \
         "$CARGO_TARGET_DIR/wasm32-unknown-unknown/debug/examples/three_peers.wasm"
@@ -67,4 +68,9 @@ if [ ! -x "$compiler/bin/cargo" ]; then
 fi
 # conda-forge has no standard library for MinGW, and building one is an unstable feature.
 export PATH=$compiler/bin:$PATH:/usr/sbin RUSTC_BOOTSTRAP=1 CARGO_TARGET_DIR=$PWD/target/cross
+# The project's own crates use features that are stable only since then.
+export RUSTC_WORKSPACE_WRAPPER=$compiler/with-features
+printf '#!/bin/sh\nexec "$@" -Zcrate-attr="feature(%s)"\n' bool_to_result,drop_guard,never_type,result_option_map_or_default,trim_prefix_suffix \
+    >"$RUSTC_WORKSPACE_WRAPPER"
+chmod +x "$RUSTC_WORKSPACE_WRAPPER"
 "$1"

@@ -44,7 +44,7 @@ stage_oldest_crates() {
 
 # three peers as WebAssembly; a check for macOS; the library's unit tests for Windows, under Wine
 stage_targets() {
-    need_debian_program node nodejs
+    has node || need_conda_program node nodejs 26
     need_debian_program ip iproute2
     need_debian_program /usr/lib/wine/wine64 wine64
     need_debian_program wine wine

@@ -2,6 +2,7 @@
 
 mod requests;
 
+use std::assert_matches;
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::pending;
 use std::sync::{Arc, Mutex, Weak};
@@ -142,7 +143,7 @@ fn first_leader_remains_through_idle_time_and_a_hundred_writes_a_second() {
             world.sleep(SECOND * number / 100).await;
             let client = &clients[number as usize % clients.len()];
             let written = world.timeout(2 * SECOND, async { client.put("/value", "x").await }).await;
-            assert!(matches!(written, Some(Ok(_))), "write {number}: {written:?}");
+            assert_matches!(written, Some(Ok(_)), "write {number}: {written:?}");
         };
         join_all((0..300).map(write)).await;
         world.sleep(20 * SECOND).await;

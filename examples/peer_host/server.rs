@@ -1,7 +1,6 @@
 //! The loop around the `Peer`. It waits only for its next event, because the disk and the network have their own threads.
 
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, SyncSender};
 use std::time::Duration;
@@ -39,7 +38,7 @@ pub struct Server {
 
 impl Server {
     /// Runs until the peer halts or the storage fails. The process may end at any time, so there is no orderly stop.
-    pub fn run(mut self, config: PeerConfig, events: &Receiver<Event>) -> Result<Infallible> {
+    pub fn run(mut self, config: PeerConfig, events: &Receiver<Event>) -> Result<!> {
         let recovered = block_on(self.storage.recover())?;
         let mut peer = Peer::new(config, recovered, self.clock.now())?;
         loop {

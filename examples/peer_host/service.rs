@@ -1,7 +1,6 @@
 //! One process: a server, and a user who increments a counter under a lock.
 
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::mpsc::sync_channel;
@@ -23,7 +22,7 @@ use crate::network::Network;
 use crate::server::{MAX_EVENTS, Server};
 
 /// Runs the server `id` of `members`, with its data below `dir`.
-pub fn run(dir: &Path, id: ServerId, members: Ensemble) -> Result<Infallible> {
+pub fn run(dir: &Path, id: ServerId, members: Ensemble) -> Result<!> {
     tracing_subscriber::fmt().init();
     let address = members.address(id).ok_or("the members do not list this server")?.quorum.to_string();
     let mut config = PeerConfig::new(ClusterId::new(1), id, members, entropy()?);
@@ -82,7 +81,7 @@ fn count_in_each_session(sessions: &Sessions) {
 }
 
 /// Prints each value once it is acknowledged. If such a write were lost, a value would be printed twice.
-async fn count(sessions: &Sessions) -> Result<Infallible> {
+async fn count(sessions: &Sessions) -> Result<!> {
     let client = sessions.open(Vec::new())?;
     if let Err(error) = client.create("/counter", "0").await
         && !error.is(ErrorCode::NodeExists)

@@ -7,6 +7,7 @@ mod processes;
 mod server;
 mod service;
 
+use std::assert_matches;
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -169,6 +170,6 @@ fn torn_last_commit_is_dropped() {
 fn damage_before_the_last_commit_is_an_error() {
     for file in ["journal", "checkpoint"] {
         let result = promise_after_damage(&Scratch::new(file).0, file, |len| len / 2);
-        assert!(matches!(result, Err(StorageError::Damaged { .. })), "{file}: {result:?}");
+        assert_matches!(result, Err(StorageError::Damaged { .. }), "{file}: {result:?}");
     }
 }

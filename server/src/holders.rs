@@ -147,7 +147,7 @@ fn text(contested: Contested, path: &str, found: &[Contender], zone: &TimeZone) 
 fn widen(table: &str, found: &[Contender], replicas: &BTreeMap<SessionId, String>) -> String {
     let mut cells = vec![("replica".to_owned(), "znode".to_owned())];
     for contender in found {
-        let replica = replicas.get(&contender.session).map_or("", String::as_str);
+        let replica = replicas.get(&contender.session).map_or_default(String::as_str);
         cells.push((printable(replica), printable(contender.path.as_str())));
     }
     let left = table.lines().map(|line| line.chars().count()).max().unwrap_or_default();

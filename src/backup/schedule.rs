@@ -106,7 +106,8 @@ impl BackupSchedule {
                 Err(_) => {}
             }
             let newest = files.newest(node.clock().now().wall);
-            node.host_state().backups.lock().last = newest.map_or(0, |file| file.time.as_millis() / 1_000);
+            node.host_state().backups.lock().last =
+                newest.map_or_default(|file| file.time.as_millis() / 1_000);
             attempt
         });
         let pause = match attempt.await {

@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use tokio::task::{Id as TaskId, try_id as current_task};
 
 #[cfg(not(feature = "tokio-no-provider"))]
-type TaskId = std::convert::Infallible;
+type TaskId = !;
 
 #[cfg(not(feature = "tokio-no-provider"))]
 const fn current_task() -> Option<TaskId> {

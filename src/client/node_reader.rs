@@ -81,8 +81,9 @@ impl NodeReader {
                 Ok(_) => return Err(ClientError::UnexpectedAnswer),
                 Err(_) => None,
             };
-            arrived +=
-                Query::NODE_LEN + path.as_str().len() + node.as_ref().map_or(0, |node| node.bytes().len());
+            arrived += Query::NODE_LEN
+                + path.as_str().len()
+                + node.as_ref().map_or_default(|node| node.bytes().len());
             nodes.push((path, node));
         }
         self.pace.record(&self.client, began, arrived);

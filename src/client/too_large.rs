@@ -116,7 +116,7 @@ fn of_result(request: &Request, fixed: &TreeLimits) -> Option<String> {
 fn data_len(write: &Write) -> usize {
     match write {
         Write::Create { data, .. } | Write::SetData { data, .. } => {
-            data.as_ref().map_or(0, |data| data.len())
+            data.as_ref().map_or_default(|data| data.len())
         }
         _ => 0,
     }

@@ -65,7 +65,7 @@ impl Pace {
     /// Adapts the window to a step that `began` at this time, and has now received `arrived` bytes.
     pub(super) fn record(&mut self, client: &Client, began: Time, arrived: usize) {
         let now = client.clock().now().time;
-        let lease = client.valid_until().map_or(Duration::ZERO, |until| until.since(now));
+        let lease = client.valid_until().map_or_default(|until| until.since(now));
         self.quickest = self.quickest.min(now.since(began));
         // A step should take a fifth of what is left of the lease. But on a long link, it must be allowed more than its round trip.
         let allowed = (self.quickest * 2).clamp(lease / 5, lease / 2);

@@ -73,6 +73,8 @@ impl<'a, I: Iterator<Item = &'a Bytes>> Writer for PartsWriter<I> {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::super::{decode_frame_of_batch, encode_frame};
     use super::*;
     use crate::types::{LeadershipId, LogEntry, Zxid};
@@ -99,7 +101,7 @@ mod tests {
     #[test]
     fn only_long_payloads_within_the_limit_give_parts() {
         assert_eq!(parts_of(&entries(&[1_000; 100])), None);
-        assert!(matches!(parts_of(&entries(&[MAX_BODY_LEN])), Some(Err(CodecError::TooLong(_)))));
+        assert_matches!(parts_of(&entries(&[MAX_BODY_LEN])), Some(Err(CodecError::TooLong(_))));
     }
 
     #[test]

@@ -1,5 +1,6 @@
 //! Hosts that know only what the documentation says, on a seeded network with faults.
 
+use std::assert_matches;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -537,7 +538,7 @@ fn lone_server_halts_if_its_log_has_lost_delivered_entries() {
     let records = perform(&net.host(sid(1)).storage, read).now_or_never().unwrap().unwrap();
     consensus.handle_input(net.now(), ConsensusInput::Stored(records));
     let output = consensus.poll_output();
-    assert!(matches!(output, Some(ConsensusOutput::Halt(ConsensusError::WritesLost { .. }))), "{output:?}");
+    assert_matches!(output, Some(ConsensusOutput::Halt(ConsensusError::WritesLost { .. })));
 }
 
 #[test]

@@ -37,11 +37,11 @@ fn answer_size(answer: &Answer) -> usize {
 }
 
 fn change_size(change: &NodeChange) -> usize {
-    size_of_val(change) + change.path.as_str().len() + change.data.as_ref().map_or(0, |data| data.len())
+    size_of_val(change) + change.path.as_str().len() + change.data.as_ref().map_or_default(|data| data.len())
 }
 
 fn changed_node_size(node @ (path, found): &(ZnodePath, Result<ReadResult, ErrorCode>)) -> usize {
-    size_of_val(node) + path.as_str().len() + found.as_ref().map_or(0, found_size)
+    size_of_val(node) + path.as_str().len() + found.as_ref().map_or_default(found_size)
 }
 
 fn written_size(written: &WriteResult) -> usize {
@@ -70,7 +70,7 @@ fn found_size(found: &ReadResult) -> usize {
         }
         ReadResult::Multi(all) => {
             let one = |result: &Result<ReadResult, ErrorCode>| {
-                size_of::<Result<ReadResult, ErrorCode>>() + result.as_ref().map_or(0, found_size)
+                size_of::<Result<ReadResult, ErrorCode>>() + result.as_ref().map_or_default(found_size)
             };
             all.iter().map(one).sum()
         }

@@ -6,6 +6,7 @@ mod shutdown;
 mod storage;
 mod turns;
 
+use std::assert_matches;
 use std::future::Future as _;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock, Weak};
@@ -90,7 +91,7 @@ impl World {
         let mut connection = self.node.open(session_request()).unwrap();
         self.pool.run_until_stalled();
         let first = connection.next().now_or_never();
-        assert!(matches!(first, Some(Some(Delivery::Connected(_)))), "{first:?}");
+        assert_matches!(first, Some(Some(Delivery::Connected(_))));
         connection
     }
 
@@ -142,11 +143,9 @@ fn a_quorum_of_one_leads_and_answers() {
     let mut connection = world.connect();
     world.send(&mut connection, 7, create("/a"));
     let answers = deliveries(&mut connection);
-    assert!(
-        matches!(&answers[..], [Delivery::Reply(reply)]
-            if reply.tag == 7 && matches!(reply.result, Ok(Answer::Written(WriteResult::Created { .. })))),
-        "{answers:?}"
-    );
+    assert_matches!(&answers[..], [Delivery::Reply(reply)]
+            if reply.tag == 7 && matches!(reply.result, Ok(Answer::Written(WriteResult::Created { .. }))),
+        "{answers:?}");
     let node = world.node.clone();
     let status = world.pool.run_until(async move { node.status().await }).unwrap();
     assert_eq!((status.role, status.serving, status.clients), (Role::Leading, true, 1));
@@ -189,7 +188,7 @@ fn a_connector_reaches_the_server_and_does_not_keep_it_running() {
     };
     let mut connection = connector.open(request()).unwrap();
     world.pool.run_until_stalled();
-    assert!(matches!(connection.next().now_or_never(), Some(Some(Delivery::Connected(_)))));
+    assert_matches!(connection.next().now_or_never(), Some(Some(Delivery::Connected(_))));
     let World { mut pool, node, end, .. } = world;
     drop(node);
     pool.run_until_stalled();
@@ -253,7 +252,7 @@ fn written_nodes_exist_after_a_restart() {
     let mut connection = world.connect();
     world.send(&mut connection, 1, create("/a"));
     let answers = deliveries(&mut connection);
-    assert!(matches!(&answers[..], [Delivery::Reply(reply)] if reply.result.is_err()), "{answers:?}");
+    assert_matches!(&answers[..], [Delivery::Reply(reply)] if reply.result.is_err(), "{answers:?}");
 }
 
 #[test]
@@ -293,7 +292,7 @@ fn client_that_takes_no_deliveries_is_closed_as_overloaded() {
     assert_eq!(taken.last(), Some(&Delivery::Closed(CloseReason::Overloaded)));
     assert!(taken.len() <= 8 + 2, "{} deliveries waited", taken.len());
     world.send(&mut modest, 1, Request::Ping);
-    assert!(matches!(&deliveries(&mut modest)[..], [Delivery::Reply(_)]));
+    assert_matches!(&deliveries(&mut modest)[..], [Delivery::Reply(_)]);
 }
 
 #[test]
@@ -366,7 +365,7 @@ fn events_report_the_role_and_when_the_server_serves() {
     world.pool.run_until_stalled();
     assert_eq!(events.next().now_or_never(), Some(Some(PeerEvent::NotServing)));
     let gave_up = events.next().now_or_never().flatten();
-    assert!(matches!(gave_up, Some(PeerEvent::RoleChanged { role: Role::Looking, .. })), "{gave_up:?}");
+    assert_matches!(gave_up, Some(PeerEvent::RoleChanged { role: Role::Looking, .. }));
     assert_eq!(events.next().now_or_never(), Some(None), "the server is gone");
 
     let storage = FaultyStorage::default();

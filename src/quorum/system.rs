@@ -108,7 +108,7 @@ impl Group {
 
     fn weight_of(&self, server: ServerId) -> u64 {
         let found = self.members.binary_search_by_key(&server, |(member, _)| *member).ok();
-        found.and_then(|at| self.members.get(at)).map_or(0, |(_, weight)| *weight)
+        found.and_then(|at| self.members.get(at)).map_or_default(|(_, weight)| *weight)
     }
 
     fn is_won(&self, has: &impl Fn(ServerId) -> bool) -> bool {

@@ -136,7 +136,7 @@ impl Additions {
             let overflow = || RecipeError::Overflow(self.counter.0.path.clone());
             sums.clear();
             for amount in
-                taken.iter().map(|addition| addition.upgrade().map_or(0, |addition| addition.amount))
+                taken.iter().map(|addition| addition.upgrade().map_or_default(|addition| addition.amount))
             {
                 let sum = number.clone().and_then(|number| number.checked_add(amount).ok_or_else(overflow));
                 if let Ok(sum) = sum {

@@ -45,7 +45,7 @@ impl Schedule {
 
     /// Returns the schedule during one more attempt.
     pub(super) fn during_run(self) -> Self {
-        let attempts = self.unfinished.map_or(0, |unfinished| unfinished.attempts).saturating_add(1);
+        let attempts = self.unfinished.map_or_default(|unfinished| unfinished.attempts).saturating_add(1);
         Self { unfinished: Some(Unfinished { attempts, delayed_until: None }), ..self }
     }
 

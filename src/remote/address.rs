@@ -69,13 +69,15 @@ fn with_port(address: &str) -> Result<String, InvalidServers> {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     #[test]
     fn malformed_addresses_are_refused_by_name() {
         for text in ["", "a:1,", "a:x", "a:0", ":2181", "::1", "a b:1", "a:1,,b:2", "[::1"] {
-            assert!(matches!(text.parse::<Servers>(), Err(InvalidServers::Address(_))), "{text}");
+            assert_matches!(text.parse::<Servers>(), Err(InvalidServers::Address(_)), "{text}");
         }
-        assert!(matches!("a:1/b//c".parse::<Servers>(), Err(InvalidServers::Root(_))));
+        assert_matches!("a:1/b//c".parse::<Servers>(), Err(InvalidServers::Root(_)));
     }
 }

@@ -494,6 +494,8 @@ impl From<LinkError> for ServeError {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use tokio::io::BufWriter;
 
     use super::*;
@@ -528,7 +530,7 @@ mod tests {
             // Like TLS, a `BufWriter` accepts a write at once, and waits only when it is flushed.
             let serve = service.serve(BufWriter::new(server), Vec::new(), |_| ());
             let (ended, ()) = tokio::join!(serve, open_session);
-            assert!(matches!(ended, Err(ServeError::Silent)), "{ended:?}");
+            assert_matches!(ended, Err(ServeError::Silent));
         });
     }
 
@@ -600,10 +602,10 @@ mod tests {
         run(async {
             let unanswered = Unanswered::new(10);
             unanswered.add(7, 1 << 20, footprint("set /a")).await.unwrap();
-            assert!(matches!(
+            assert_matches!(
                 unanswered.add(7, 1 << 20, footprint("set /a")).await,
                 Err(ServeError::Invalid(_))
-            ));
+            );
             unanswered.remove(7);
             assert_eq!(unanswered.memory.available_permits(), WAITING_KIB);
             unanswered.add(7, 1 << 20, footprint("set /a")).await.unwrap();

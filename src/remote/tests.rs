@@ -1,5 +1,6 @@
 //! Remote clients of servers in this process, over TCP.
 
+use std::assert_matches;
 use std::future::Future;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -105,9 +106,7 @@ fn remote_client_reads_writes_and_watches_like_an_embedded_one() {
         let mut watch = remote.watch("/a").recursive().await.unwrap();
         let data = vec![7; 900_000];
         embedded.create("/a", &data).await.unwrap();
-        assert!(
-            matches!(watch.next().await, Some(WatchItem::Event(event)) if event.kind == WatchEventKind::Created)
-        );
+        assert_matches!(watch.next().await, Some(WatchItem::Event(event)) if event.kind == WatchEventKind::Created);
         assert_eq!(remote.get("/a").linearizable().await.unwrap().bytes(), data);
         assert!(remote.create("/a", "").await.unwrap_err().is(ErrorCode::NodeExists));
         let numbers = (0..500).map(|number| remote.create(format!("/a/{number}"), ""));
@@ -152,7 +151,7 @@ fn client_with_a_root_sees_only_what_is_below_it() {
         let mut watch = remote.watch("/").recursive().await.unwrap();
         let created = remote.create("/n-", "x").ephemeral().sequential().await.unwrap();
         assert_eq!(created.path.as_str(), "/n-0000000000");
-        assert!(matches!(watch.next().await, Some(WatchItem::Event(event)) if event.path == created.path));
+        assert_matches!(watch.next().await, Some(WatchItem::Event(event)) if event.path == created.path);
         assert!(embedded.exists("/app/n-0000000000").linearizable().await.unwrap().is_some());
         assert_eq!(remote.children("/").await.unwrap().names.len(), 1);
         assert!(remote.create("relative", "").await.unwrap_err().is(ErrorCode::BadArguments));
@@ -205,13 +204,13 @@ fn client_and_server_prove_their_identity_with_certificates() {
         };
         std::fs::write(&authorities, issue("localhost").cert.pem()).unwrap();
         let refused = Client::connect_with(&address, options.clone()).await.unwrap_err();
-        assert!(matches!(refused, ConnectError::Tls { .. }), "{refused}");
+        assert_matches!(refused, ConnectError::Tls { .. });
         // The files are read for every connection.
         std::fs::write(&authorities, server.cert.pem()).unwrap();
         std::fs::write(&chain, server.cert.pem()).unwrap();
         std::fs::write(&key, server.signing_key.serialize_pem()).unwrap();
         let refused = Client::connect_with(&address, options.clone()).await.unwrap_err();
-        assert!(matches!(refused, ConnectError::Tls { .. }), "{refused}");
+        assert_matches!(refused, ConnectError::Tls { .. });
         std::fs::write(&chain, ann.cert.pem()).unwrap();
         std::fs::write(&key, ann.signing_key.serialize_pem()).unwrap();
         let client = Client::connect_with(&address, options).await.unwrap();
@@ -305,7 +304,7 @@ fn server_of_another_kind_is_reported() {
         });
         let error = Client::connect(&server).await.unwrap_err();
         assert_eq!(error, ConnectError::NotQuorate { server });
-        assert!(matches!(Client::connect("a:b").await, Err(ConnectError::Servers(_))));
+        assert_matches!(Client::connect("a:b").await, Err(ConnectError::Servers(_)));
     });
 }
 
@@ -334,7 +333,7 @@ async fn worker_with_an_older_protocol_is_refused_and_the_log_says_how_to_upgrad
         let (mut worker, stream) = tokio::io::duplex(64);
         worker.write_all(b"QRT-user\x00\x01\x00\x02").await.unwrap();
         let ended = service.serve(stream, Vec::new(), |_| ()).await;
-        assert!(matches!(ended, Err(ServeError::Refused(Refused::Version))), "{ended:?}");
+        assert_matches!(ended, Err(ServeError::Refused(Refused::Version)));
     }
     assert_eq!(log.warnings("upgrade through 0.2.0"), 1);
 }

@@ -69,7 +69,7 @@ impl Unanswered {
         match heartbeats.iter().position(|heartbeat| *heartbeat == tag) {
             Some(index) => drop(heartbeats.swap_remove(index)),
             None => {
-                let kib = self.by_tag.lock().remove(&tag).map_or(0, |waiting| waiting.kib);
+                let kib = self.by_tag.lock().remove(&tag).map_or_default(|waiting| waiting.kib);
                 self.memory.add_permits(kib as usize);
                 self.requests.add_permits(1);
             }

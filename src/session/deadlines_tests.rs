@@ -220,7 +220,7 @@ proptest! {
             now += millis(pause);
             // `remove` has no `now` argument, so it does not update the clock.
             if !matches!(step, Step::Remove(_)) {
-                let gap = latest.map_or(Duration::ZERO, |latest| now.since(latest));
+                let gap = latest.map_or_default(|latest| now.since(latest));
                 if gap <= GUARD {
                     excused = excused.saturating_sub(gap);
                 } else if excused <= MAX_EXCUSED {

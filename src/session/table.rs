@@ -256,7 +256,7 @@ impl Session {
     /// Returns the encoded size, in bytes, of the unacknowledged answers: those whose request id is at least
     /// `acknowledged`.
     pub(crate) fn unacknowledged_len(&self, acknowledged: RequestId) -> usize {
-        self.answers.as_ref().map_or(0, |answers| answers.len_from(acknowledged))
+        self.answers.as_ref().map_or_default(|answers| answers.len_from(acknowledged))
     }
 
     pub(super) fn answers(&self) -> Option<&Answers> {
@@ -265,8 +265,10 @@ impl Session {
 
     /// Recomputes the digest from scratch, including the digest of the answers.
     pub(super) fn compute_digest(&self, id: SessionId) -> u64 {
-        let answers =
-            self.answers.as_ref().map_or(0, |answers| digest::answers_digest(id, answers.compute_digest()));
+        let answers = self
+            .answers
+            .as_ref()
+            .map_or_default(|answers| digest::answers_digest(id, answers.compute_digest()));
         self.own_digest(id).wrapping_add(answers)
     }
 
@@ -279,7 +281,7 @@ impl Session {
     }
 
     fn answers_digest(&self, id: SessionId) -> u64 {
-        self.answers.as_ref().map_or(0, |answers| digest::answers_digest(id, answers.digest()))
+        self.answers.as_ref().map_or_default(|answers| digest::answers_digest(id, answers.digest()))
     }
 }
 

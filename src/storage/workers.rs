@@ -47,7 +47,7 @@ impl<T: Send + 'static> Workers<T> {
             self.threads = (0..cores.min(MAX_THREADS)).map_while(|_| Worker::start().ok()).collect();
         }
         self.local_len = self.local_len.map(|left| left - len);
-        let index = self.running.back().map_or(0, |last| (last + 1) % self.threads.len());
+        let index = self.running.back().map_or_default(|last| (last + 1) % self.threads.len());
         let Some(worker) = self.threads.get(index) else { return Some(job()) };
         // A thread ends only when its `Worker` is dropped.
         drop(worker.jobs.send(Box::new(job)));

@@ -142,7 +142,7 @@ impl Incomplete {
         let new = Partial { from, frame, pieces: BTreeMap::new(), len: 0 };
         let mut partial = known.and_then(|at| self.0.remove(at)).unwrap_or(new);
         partial.len += bytes.len();
-        partial.len -= partial.pieces.insert(offset, bytes).map_or(0, |repeated| repeated.len());
+        partial.len -= partial.pieces.insert(offset, bytes).map_or_default(|repeated| repeated.len());
         if partial.len >= frame.len.min(HEADER_LEN + MAX_BODY_LEN) {
             let whole = Vec::from_iter(partial.pieces.into_values()).concat();
             return (xxh3(&whole) == frame.hash).then(|| whole.into());

@@ -90,7 +90,7 @@ impl FrameQueue {
         let mut frame = Some(frame);
         poll_fn(|context| {
             let mut state = self.state.lock();
-            let len = frame.as_ref().map_or(0, Bytes::len);
+            let len = frame.as_ref().map_or_default(Bytes::len);
             if state.closed {
                 return Poll::Ready(false);
             }

@@ -141,7 +141,7 @@ impl AclTable {
 
     /// Returns the hash of the ACL's content, which is the same on all replicas.
     pub(super) fn hash(&self, id: AclId) -> u64 {
-        self.slot(id).map_or(0, |slot| slot.hash)
+        self.slot(id).map_or_default(|slot| slot.hash)
     }
 
     fn forget(&mut self, id: AclId) {

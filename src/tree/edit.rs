@@ -91,7 +91,7 @@ impl Tree {
         let node = self.slab.get(id);
         let parent = node.parent;
         let before = node.data_len();
-        let after = data.map_or(0, <[u8]>::len);
+        let after = data.map_or_default(<[u8]>::len);
         self.edit(id, digest::node_hash, |node, _| node.set_data(data, revision));
         self.bytes = self.bytes - before as u64 + after as u64;
         let change = Usage::of_node(after).minus(Usage::of_node(before));

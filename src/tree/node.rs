@@ -154,7 +154,7 @@ impl Node {
             parent,
             acl,
             name_len: new.name.len().try_into().unwrap_or(u16::MAX),
-            flags: new.data.map_or(0, |_| HAS_DATA),
+            flags: new.data.map_or_default(|_| HAS_DATA),
             below_quota: false,
         };
         let is_large = long.is_some() || node.ordinal == u32::MAX || node.name_len == u16::MAX;
@@ -181,7 +181,7 @@ impl Node {
             }
             _ => *self.bytes_mut() = [self.name_bytes(), short, &revision].concat().into(),
         }
-        self.flags = IS_REVISED | data.map_or(0, |_| HAS_DATA);
+        self.flags = IS_REVISED | data.map_or_default(|_| HAS_DATA);
         if long.is_some() || self.extra().is_some() {
             self.extra_mut().long_data = long;
         }
@@ -237,7 +237,7 @@ impl Node {
     }
 
     pub(super) fn data_len(&self) -> usize {
-        self.data().map_or(0, <[u8]>::len)
+        self.data().map_or_default(<[u8]>::len)
     }
 
     /// Returns the data for a reader.
@@ -278,7 +278,7 @@ impl Node {
 
     /// Returns how many children were ever created.
     pub(super) fn created(&self) -> u64 {
-        self.extra().map_or(0, |extra| extra.created)
+        self.extra().map_or_default(|extra| extra.created)
     }
 
     pub(super) fn kind(&self) -> Kind {
@@ -286,7 +286,7 @@ impl Node {
     }
 
     pub(super) fn aversion(&self) -> i32 {
-        self.extra().map_or(0, |extra| extra.aversion)
+        self.extra().map_or_default(|extra| extra.aversion)
     }
 
     /// Returns the children, or `None` if there are none.
@@ -295,7 +295,7 @@ impl Node {
     }
 
     pub(super) fn child_count(&self) -> usize {
-        self.children().map_or(0, Children::len)
+        self.children().map_or_default(Children::len)
     }
 
     /// Returns the quota usage of the node and all nodes below it.

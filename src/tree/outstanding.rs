@@ -249,7 +249,7 @@ impl OutstandingChanges {
         data: Option<&Bytes>,
     ) {
         let old = Usage::of_node(node.data_len);
-        let data_len = data.map_or(0, Bytes::len);
+        let data_len = data.map_or_default(Bytes::len);
         self.put(path.clone(), zxid, Some(NodeView { has_data: data.is_some(), data_len, ..node }));
         self.grow(tree, zxid, path, Usage::of_node(data_len).minus(old));
         self.set_limits(tree, zxid, path, Some(data));

@@ -166,7 +166,7 @@ impl Tree {
                 let below = match node.parent {
                     // The root's quota usage leaves out the `/zookeeper` subtree, but this count must include it.
                     NodeId::NONE => self.slab.len() as u64 - 1,
-                    _ => node.children().map_or(0, |children| children.below.count.unsigned_abs()),
+                    _ => node.children().map_or_default(|children| children.below.count.unsigned_abs()),
                 };
                 Ok(ReadResult::Count(below))
             }

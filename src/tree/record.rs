@@ -36,7 +36,7 @@ pub(super) fn put_node(out: &mut BytesMut, id: NodeId, node: &Node, acl: Option<
         detail,
         node.name_bytes().len() as u64,
         // The length plus one, or 0 for no data.
-        node.data().map_or(0, |data| data.len() as u64 + 1),
+        node.data().map_or_default(|data| data.len() as u64 + 1),
     ];
     // Encode into a stack buffer first, because `out` checks its capacity on every write. A varint has at most ten
     // bytes.

@@ -96,7 +96,7 @@ impl Slab {
     /// Returns the number of slots, including vacant ones.
     pub(super) fn slots(&self) -> u32 {
         let full = self.pieces.len().saturating_sub(1) * PIECE;
-        u32::try_from(full + self.pieces.last().map_or(0, Vec::len)).unwrap_or(u32::MAX)
+        u32::try_from(full + self.pieces.last().map_or_default(Vec::len)).unwrap_or(u32::MAX)
     }
 
     fn count(&self, visits: u64) {

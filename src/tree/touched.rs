@@ -38,7 +38,7 @@ impl Tree {
 
     /// Returns the part of the digest that the running sum lacks.
     pub(super) fn touched_hash(&self) -> u64 {
-        self.touched.as_ref().map_or(0, |(_, id)| self.hash_of(*id))
+        self.touched.as_ref().map_or_default(|(_, id)| self.hash_of(*id))
     }
 
     /// Adds the touched node to the running sum again. Call this before any other change, and before a snapshot begins.

@@ -43,7 +43,7 @@ impl Credentials {
 impl fmt::Debug for Credentials {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         // Text without a colon may be a bare password, so it is not printed.
-        write!(f, "Credentials({:?})", self.0.split_once(':').map_or("", |(user, _)| user))
+        write!(f, "Credentials({:?})", self.0.split_once(':').map_or_default(|(user, _)| user))
     }
 }
 

@@ -83,7 +83,7 @@ impl ZnodePath {
     /// Returns the last element, or an empty string for the root.
     #[must_use]
     pub fn name(&self) -> &str {
-        self.0.rsplit_once('/').map_or("", |(_, name)| name)
+        self.0.rsplit_once('/').map_or_default(|(_, name)| name)
     }
 
     /// Returns the path of the parent, or `None` for the root.

@@ -259,7 +259,7 @@ impl Watches {
     /// Returns the number of a client's watches, counted as by [`count`](Self::count).
     #[must_use]
     pub fn count_of(&self, client: ClientId) -> usize {
-        self.clients.get(&client).map_or(0, |client| client.size.count)
+        self.clients.get(&client).map_or_default(|client| client.size.count)
     }
 
     /// Returns the length of all watched paths in bytes. A path counts once for each client that watches it.
@@ -271,7 +271,7 @@ impl Watches {
     /// Returns the length in bytes of all paths that a client watches.
     #[must_use]
     pub(crate) fn path_len_of(&self, client: ClientId) -> usize {
-        self.clients.get(&client).map_or(0, |client| client.size.len)
+        self.clients.get(&client).map_or_default(|client| client.size.len)
     }
 
     /// Returns each client that has watches, with its watched paths. Clients and paths are sorted.

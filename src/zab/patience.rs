@@ -44,7 +44,7 @@ impl Zab {
         match &self.role {
             RoleState::Leader(leader) => leader.backlog(server),
             RoleState::Learner(learner) if learner.leader() == server => {
-                learner.link().map_or(0, LinkEnd::in_flight_bytes)
+                learner.link().map_or_default(LinkEnd::in_flight_bytes)
             }
             RoleState::Learner(_) | RoleState::Idle => 0,
         }

@@ -1,5 +1,6 @@
 //! A server with files and a port, in a test that has paused tokio's time.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use quorate::Server;
@@ -15,7 +16,7 @@ async fn reads_do_not_time_out_if_the_server_has_started_in_paused_time() {
     for _ in 0..20 {
         // A read that sets a watch waits for the server.
         let read = tokio::time::timeout(Duration::from_secs(3_600), client.exists("/read").watch()).await;
-        assert!(matches!(read, Ok(Ok(_))));
+        assert_matches!(read, Ok(Ok(_)));
     }
     server.stop().await;
 }

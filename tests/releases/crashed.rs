@@ -5,6 +5,7 @@
 //! * a file `session-*`, for a session that holds a lock;
 //! * an item of a queue that `retry_after` has delayed by an hour.
 
+use std::assert_matches;
 use std::fs;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
@@ -83,7 +84,7 @@ async fn servers_keep_their_session_file_and_delayed_item() {
 
         let lock = Lock::new(&first.client().unwrap(), "/lock").unwrap();
         let acquired = tokio::time::timeout(Duration::from_secs(120), lock.acquire()).await;
-        assert!(matches!(acquired, Ok(Ok(_))), "the session of the old holder was not closed");
+        assert_matches!(acquired, Ok(Ok(_)), "the session of the old holder was not closed");
 
         let client = first.client().unwrap();
         let names = client.children("/jobs/entries").await.unwrap().names;

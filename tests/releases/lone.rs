@@ -2,6 +2,7 @@
 //!
 //! `QUORATE_WRITE_RELEASE=COMMIT` adds the directory of this release.
 
+use std::assert_matches;
 use std::path::Path;
 use std::time::Duration;
 
@@ -50,10 +51,7 @@ async fn assert_record_is_understood(dir: &Path) {
     while peer.poll_output().is_some() {}
     peer.handle_input(now, Input::Stored(records));
     let output = peer.poll_output();
-    assert!(
-        matches!(output, Some(Output::Halt(Halt::NotStarted(PeerError::WritesLost { .. })))),
-        "{output:?}"
-    );
+    assert_matches!(output, Some(Output::Halt(Halt::NotStarted(PeerError::WritesLost { .. }))));
 }
 
 #[tokio::test]

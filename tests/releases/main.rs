@@ -13,6 +13,7 @@ mod moved;
 mod place;
 mod unfinished;
 
+use std::assert_matches;
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -276,7 +277,7 @@ fn new_ensemble_refuses_the_directory_and_leaves_it_unchanged() {
         let servers = Servers::standalone("refused", &release);
         let names = || contents(&servers.dir.join("1")).into_iter().map(|(name, _)| name).collect::<Vec<_>>();
         let before = names();
-        assert!(matches!(NewEnsemble::begin(servers.files("1"), &options(1)), Err(BackupError::NotEmpty(_))));
+        assert_matches!(NewEnsemble::begin(servers.files("1"), &options(1)), Err(BackupError::NotEmpty(_)));
         assert_eq!(names(), before);
     }
 }

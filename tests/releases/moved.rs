@@ -3,6 +3,7 @@
 //! * `moved`: 0.1.3 has created `/before`. Then one `change_members` has given each server an address.
 //! * `moved-reopened`: the same directories, after 0.1.4 has run on them. That release does not reach server 3.
 
+use std::assert_matches;
 use std::fs;
 use std::time::Duration;
 
@@ -25,7 +26,7 @@ async fn assert_serve(name: &str, ids: &[u64], listed: u64, actual: u64) {
         for server in &servers {
             let served =
                 timeout(Duration::from_secs(120), server.node().until(|status| status.serving)).await;
-            assert!(matches!(served, Ok(Ok(_))), "server {} does not serve", server.node().server());
+            assert_matches!(served, Ok(Ok(_)), "server {} does not serve", server.node().server());
             server.client().unwrap().get("/before").await.unwrap();
         }
         await_logs(&servers).await;

@@ -6,6 +6,7 @@
 //! * a machine whose second version is held;
 //! * a line of contenders for a counter, who will never take their turns.
 
+use std::assert_matches;
 use std::fs;
 use std::path::Path;
 use std::pin::pin;
@@ -57,7 +58,7 @@ async fn start(place: &Place) -> Vec<Server> {
 async fn contenders_in_line(client: &Client) -> usize {
     let Ok(lines) = client.children(LINES).await else { return 0 };
     let Some(line) = lines.names.first() else { return 0 };
-    client.children(format!("{LINES}/{line}")).await.map_or(0, |places| places.names.len())
+    client.children(format!("{LINES}/{line}")).await.map_or_default(|places| places.names.len())
 }
 
 fn has_pending_close(place: &Place) -> bool {
@@ -106,7 +107,7 @@ async fn servers_keep_their_pending_close_held_version_and_line_of_turns() {
 
         let lock = Lock::new(&client, "/lock").unwrap();
         let acquired = tokio::time::timeout(Duration::from_secs(120), lock.acquire()).await;
-        assert!(matches!(acquired, Ok(Ok(_))), "the session of the old holder was not closed");
+        assert_matches!(acquired, Ok(Ok(_)), "the session of the old holder was not closed");
 
         let machine = client.machine::<Versions>("versions");
         assert!(client.exists(format!("{}/held-at-1", machine.node())).await.unwrap().is_some());

@@ -1,5 +1,6 @@
 //! How long healthy servers cannot write after a fault, in simulated time. With `--nocapture`, the tests print their figures.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use quorate::client::{Client, ClientOptions};
@@ -152,7 +153,7 @@ fn slow_leader_is_reported_and_gives_way() {
         while scene.write().await > ms(50) {
             problems.extend(scene.problems().await);
         }
-        assert!(matches!(problems[..], [EnsembleProblem::SlowLeader { .. }, ..]), "{problems:?}");
+        assert_matches!(problems[..], [EnsembleProblem::SlowLeader { .. }, ..], "{problems:?}");
     });
 }
 
@@ -267,10 +268,8 @@ fn follower_that_receives_no_large_frames_reports_that() {
         scene.write().await;
         scene.world.sleep(ms(3_000)).await;
         let problems = scene.problems().await;
-        assert!(
-            matches!(problems[..], [EnsembleProblem::LargeFramesLost { to, .. }] if to == ailing),
-            "{problems:?}"
-        );
+        assert_matches!(problems[..], [EnsembleProblem::LargeFramesLost { to, .. }] if to == ailing,
+            "{problems:?}");
         scene.world.sleep(ms(10_000)).await;
         assert_eq!(scene.world.counters().epochs, 1, "no other leader is known to do better");
     });

@@ -1,6 +1,5 @@
 use std::cell::RefCell;
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::io::{self, ErrorKind, Read};
 use std::net::{IpAddr, TcpStream, ToSocketAddrs as _};
 use std::path::PathBuf;
@@ -144,11 +143,7 @@ impl ZooKeeper {
     /// A leader does not wait until its observers have received all commits. If a quorum is still running after the leader is
     /// lost, that quorum could have newer data, so the copy is discarded. It is also discarded if the servers have stopped
     /// while this process was suspended or cut off.
-    fn follow(
-        &self,
-        clock: &SystemClock,
-        signal: &Receiver<Infallible>,
-    ) -> Result<ZooKeeperMirror, MirrorError> {
+    fn follow(&self, clock: &SystemClock, signal: &Receiver<!>) -> Result<ZooKeeperMirror, MirrorError> {
         let mut copy = None;
         let mut gaps = Gaps::default();
         let mut last_error = String::new();
@@ -305,6 +300,7 @@ fn connect(host: &str, port: u16) -> io::Result<TcpStream> {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
     use std::io::Write as _;
     use std::net::TcpListener;
     use std::thread;
@@ -373,7 +369,7 @@ mod tests {
         });
         let (_no_signal, signal) = mpsc::channel();
         let copy = zookeeper.follow(&SystemClock::new().unwrap(), &signal);
-        assert!(matches!(copy, Err(MirrorError::Incomplete)), "{copy:?}");
+        assert_matches!(copy, Err(MirrorError::Incomplete));
         leader.join().unwrap();
     }
 

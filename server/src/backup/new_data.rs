@@ -77,7 +77,8 @@ pub fn restore(options: &RestoreOptions) -> ExitCode {
         let received = (options.file == Path::new("-")).then(|| Received::read(&new.data)).transpose()?;
         let file = received.as_ref().map_or(&options.file, |received| &received.0);
         // The file is read twice: it is checked first.
-        let _progress = show_progress("restoring", 2 * fs::metadata(file).map_or(0, |file| file.len()), new);
+        let _progress =
+            show_progress("restoring", 2 * fs::metadata(file).map_or_default(|file| file.len()), new);
         let facts =
             backup::restore_with(file, file_system(new)?, &plan.storage, &options.founding.options(plan))?;
         Ok(format!("Restored {facts}.\n"))

@@ -179,19 +179,21 @@ impl Parser<'_> {
                 }
                 None => return,
             };
-            self.rest = after.map_or("", |(_, rest)| rest);
+            self.rest = after.map_or_default(|(_, rest)| rest);
         }
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     #[test]
     fn undecodable_password_is_refused_with_its_line() {
         let text = "// \u{fffd}\nServer { a.B required\n user_ann=\"gr\u{fffd}n\"; };";
-        assert!(matches!(section(text, "Server"), Err((3, expected)) if expected.contains("UTF-8")));
+        assert_matches!(section(text, "Server"), Err((3, expected)) if expected.contains("UTF-8"));
     }
 
     fn section(text: &str, name: &str) -> Result<Option<Options>, (usize, &'static str)> {

@@ -365,6 +365,8 @@ fn nearest(key: &str) -> Option<&'static str> {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     #[test]
@@ -386,11 +388,11 @@ mod tests {
     #[test]
     fn unsupported_protection_is_refused_unless_it_is_off() {
         for key in UNSUPPORTED_PROTECTION {
-            assert!(matches!(check_unused(key, "true"), KeyCheck::Refuse { .. }), "{key}");
-            assert!(matches!(check_unused(key, "false"), KeyCheck::Warn(_)), "{key}");
+            assert_matches!(check_unused(key, "true"), KeyCheck::Refuse { .. }, "{key}");
+            assert_matches!(check_unused(key, "false"), KeyCheck::Warn(_), "{key}");
         }
-        assert!(matches!(check_unused("ssl.authProvider", "mine"), KeyCheck::Refuse { .. }));
-        assert!(matches!(check_unused("ssl.authProvider", "x509"), KeyCheck::Warn(_)));
+        assert_matches!(check_unused("ssl.authProvider", "mine"), KeyCheck::Refuse { .. });
+        assert_matches!(check_unused("ssl.authProvider", "x509"), KeyCheck::Warn(_));
     }
 
     #[test]

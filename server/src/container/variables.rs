@@ -92,6 +92,8 @@ fn is_service_link(name: &str, value: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     #[test]
@@ -112,10 +114,8 @@ mod tests {
             ("ZOOKEEPER_CLIENT_PORT_ADDRESS", "127.0.0.1", "clientPortAddress"),
         ] {
             let verdict = judge(name, value);
-            assert!(
-                matches!(verdict, Verdict::Refuse(text) if text.contains(replacement)),
-                "{name}: {verdict:?}"
-            );
+            assert_matches!(verdict, Verdict::Refuse(text) if text.contains(replacement),
+                "{name}: {verdict:?}");
         }
     }
 

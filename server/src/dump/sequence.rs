@@ -63,7 +63,7 @@ async fn advance(client: &Client, path: &str, target: u64) -> Result<(), ClientE
     let pair = [create, Write::Delete { path: child.as_str().into(), expected: ExpectedVersion::Any }];
     // A multi of long paths must still fit into a request.
     let batch = BATCH.min((200_000 / child.len() as u64).max(1));
-    let mut left = client.exists(path).await?.map_or(0, |stat| target.saturating_sub(counter(&stat)));
+    let mut left = client.exists(path).await?.map_or_default(|stat| target.saturating_sub(counter(&stat)));
     while left > 0 {
         let count = left.min(batch);
         client.write(Write::Multi((0..count).flat_map(|_| pair.clone()).collect())).await?;

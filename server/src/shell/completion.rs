@@ -50,7 +50,7 @@ pub(super) fn paths<'a>(
                 let quote_mark = if path.contains('"') { '\'' } else { '"' };
                 path.contains(char::is_whitespace).then_some(quote_mark)
             });
-            quote.map_or_else(String::new, String::from) + &path
+            quote.map_or_default(String::from) + &path
         })
         .collect()
 }

@@ -240,7 +240,7 @@ impl Shell {
             None => number.parse(),
         };
         let number = number.map_err(|_| malformed("redo needs the number of a command; see history"))?;
-        let line = if number < self.number { self.history.get(&number) } else { None }.cloned();
+        let line = if number < self.number { self.history.get(&number).cloned() } else { None };
         let line = line.ok_or_else(|| malformed("Command index out of range"))?;
         let words = words::split(&line);
         if words.first().is_some_and(|name| name == "redo") {

@@ -1,3 +1,4 @@
+use std::assert_matches;
 use std::time::Instant;
 
 use futures::executor::block_on;
@@ -45,8 +46,9 @@ fn truncated_damaged_and_foreign_files_are_refused_and_nothing_is_changed() {
         match at {
             0..7 => assert_eq!(error, BackupError::Foreign),
             7 => assert_eq!(error, BackupError::Newer(0x11)),
-            _ => assert!(
-                matches!(error, BackupError::Damaged { .. } | BackupError::Truncated(_)),
+            _ => assert_matches!(
+                error,
+                BackupError::Damaged { .. } | BackupError::Truncated(_),
                 "{at}: {error}"
             ),
         }
@@ -56,9 +58,9 @@ fn truncated_damaged_and_foreign_files_are_refused_and_nothing_is_changed() {
     let Ok(Record::Facts(facts)) = codec::decode_frame(first) else { panic!("expected `Record::Facts`") };
     let newer = Record::Facts(BackupFacts { feature_level: 99, ..facts });
     let newer = [magic, &codec::encode_frame(&newer).unwrap(), others].concat();
-    assert!(matches!(refuse(&newer), BackupError::FeatureLevel(needs) if needs.level == 99));
+    assert_matches!(refuse(&newer), BackupError::FeatureLevel(needs) if needs.level == 99);
     let twice = [&whole[..], &whole[8..]].concat();
-    assert!(matches!(refuse(&twice), BackupError::Damaged { .. }));
+    assert_matches!(refuse(&twice), BackupError::Damaged { .. });
     fs::write(dir.path("backup"), &whole).unwrap();
     restore(dir.path("backup"), dir.files("1"), &options(1)).unwrap();
 }
@@ -70,12 +72,12 @@ fn directory_with_data_is_refused_and_not_changed() {
     restore(dir.path("backup"), dir.files("1"), &options(1)).unwrap();
     let before = contents(&dir.path("1"));
     let error = restore(dir.path("backup"), dir.files("1"), &options(1)).unwrap_err();
-    assert!(matches!(error, BackupError::NotEmpty(_)), "{error}");
+    assert_matches!(error, BackupError::NotEmpty(_));
     assert_eq!(contents(&dir.path("1")), before);
     // A formatted directory is refused too. Its server may vote, so an interrupted restore would leave a voter without data.
     FileStorage::format(dir.path("2"), &options(2)).unwrap();
     let error = restore(dir.path("backup"), dir.files("2"), &options(2)).unwrap_err();
-    assert!(matches!(error, BackupError::NotEmpty(_)), "{error}");
+    assert_matches!(error, BackupError::NotEmpty(_));
 }
 
 #[test]
@@ -86,7 +88,7 @@ fn file_appears_when_it_is_complete_and_only_its_owner_can_read_it() {
     fs::write(&path, "the backup of yesterday").unwrap();
     let mut file = BackupFile::create(&path).unwrap();
     file.write(&whole[..whole.len() - 1]).unwrap();
-    assert!(matches!(file.finish(), Err(BackupError::Truncated(_))));
+    assert_matches!(file.finish(), Err(BackupError::Truncated(_)));
     let yesterday = BTreeMap::from([(path.clone(), b"the backup of yesterday".to_vec())]);
     assert_eq!(contents(dir.0.path()), yesterday);
 
@@ -116,7 +118,7 @@ fn overlapping_backups_to_one_file_never_replace_it_by_an_incomplete_one() {
     let mut first = BackupFile::create(&path).unwrap();
     first.write(&whole).unwrap();
     let mut second = BackupFile::create(&path).unwrap();
-    assert!(matches!(first.finish(), Err(BackupError::Io { .. })));
+    assert_matches!(first.finish(), Err(BackupError::Io { .. }));
     assert_eq!(fs::read(&path).unwrap(), b"the backup of yesterday");
     second.write(&whole).unwrap();
     second.finish().unwrap();
@@ -127,7 +129,7 @@ fn overlapping_backups_to_one_file_never_replace_it_by_an_incomplete_one() {
 fn missing_directory_is_not_created() {
     let dir = TempDir::new();
     let error = BackupFile::create(dir.path("not-mounted/backup")).unwrap_err();
-    assert!(matches!(error, BackupError::Io { .. }), "{error}");
+    assert_matches!(error, BackupError::Io { .. });
     assert!(!dir.path("not-mounted").exists());
 }
 

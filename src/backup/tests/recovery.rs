@@ -1,3 +1,5 @@
+use std::assert_matches;
+
 use futures::executor::block_on;
 
 use super::*;
@@ -164,11 +166,11 @@ fn snapshot_is_recovered_if_the_log_is_lost() {
 fn directory_in_use_or_without_data_is_refused() {
     let dir = TempDir::new();
     let error = Survivor::open(dir.files("empty"), &options(1)).unwrap_err();
-    assert!(matches!(error, BackupError::NoData(_)), "{error}");
+    assert_matches!(error, BackupError::NoData(_));
     FileStorage::format(dir.path("1"), &options(1)).unwrap();
     let error = Survivor::open(dir.files("1"), &options(1)).unwrap_err();
-    assert!(matches!(error, BackupError::NoData(_)), "{error}");
+    assert_matches!(error, BackupError::NoData(_));
     let _server = open(dir.path("1"), 1);
     let error = Survivor::open(dir.files("1"), &options(1)).unwrap_err();
-    assert!(matches!(error, BackupError::Storage(crate::storage::StorageError::Locked(_))), "{error}");
+    assert_matches!(error, BackupError::Storage(crate::storage::StorageError::Locked(_)));
 }

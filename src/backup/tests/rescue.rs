@@ -1,3 +1,4 @@
+use std::assert_matches;
 use std::io;
 use std::sync::atomic::{AtomicU32, Ordering};
 
@@ -75,8 +76,8 @@ fn wrong_paths_are_refused_and_nothing_is_created() {
     let dir = TempDir::new();
     fs::create_dir(dir.path("empty")).unwrap();
     let error = |from, to| block_on(rescue(dir.path(from), dir.path(to))).unwrap_err();
-    assert!(matches!(error("empty", "backup"), BackupError::NoData(_)));
-    assert!(matches!(error("missing", "backup"), BackupError::Io { .. }));
+    assert_matches!(error("empty", "backup"), BackupError::NoData(_));
+    assert_matches!(error("missing", "backup"), BackupError::Io { .. });
     assert!(error("empty", "empty/../empty/control").to_string().contains("choose a different directory"));
     let count = |name| fs::read_dir(dir.path(name)).unwrap().count();
     assert_eq!((count(""), count("empty")), (1, 0));

@@ -1,3 +1,5 @@
+use std::assert_matches;
+
 use futures::StreamExt as _;
 use futures::executor::block_on;
 
@@ -155,6 +157,6 @@ fn server_without_a_quorum_makes_no_backup() {
     block_on(async {
         assert_eq!(node.backup().await.unwrap_err(), BackupError::NotServing);
         node.stop().await;
-        assert!(matches!(node.backup().await, Err(BackupError::Stopped(_))));
+        assert_matches!(node.backup().await, Err(BackupError::Stopped(_)));
     });
 }

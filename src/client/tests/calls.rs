@@ -1,3 +1,4 @@
+use std::assert_matches;
 use std::future::IntoFuture as _;
 use std::time::Duration;
 
@@ -94,7 +95,7 @@ fn unanswered_calls_are_resent_in_order_with_their_old_numbers() {
     let again = link.requests();
     assert_eq!(again.len(), 3);
     assert_eq!(set_of(&again[0].1), ("/2".into(), number(2, 2)));
-    assert!(matches!(&again[1].1, Request::Read { .. }));
+    assert_matches!(&again[1].1, Request::Read { .. });
     assert_eq!(set_of(&again[2].1), ("/3".into(), number(3, 2)));
 
     link.answer(again[0].0, set());
@@ -159,7 +160,7 @@ fn write_that_no_server_accepts_is_refused_without_being_sent() {
     let huge = world.issue(world.client.set("/huge", vec![0; 17 << 20]));
     let _next = world.issue(world.client.set("/next", ""));
     world.run();
-    assert!(matches!(huge.take(), Some(Err(ClientError::TooLarge { .. }))));
+    assert_matches!(huge.take(), Some(Err(ClientError::TooLarge { .. })));
     let requests = link.requests();
     assert_eq!(Vec::from_iter(requests.iter().map(|(_, request)| set_of(request).0)), ["/next"]);
 }
@@ -219,7 +220,7 @@ fn dropping_a_waiting_call_admits_the_next() {
     let _third = world.issue(world.client.set("/3", "x"));
     abort.abort();
     world.run();
-    assert!(matches!(second.take(), Some(Err(_))));
+    assert_matches!(second.take(), Some(Err(_)));
     let tag = link.requests()[0].0;
     link.answer(tag, set());
     world.run();
@@ -232,10 +233,10 @@ fn refusal_is_returned_to_the_caller() {
     let mut link = world.attach();
     let outcome = world.issue(world.client.delete("/a").version(3));
     let requests = link.requests();
-    assert!(matches!(
+    assert_matches!(
         &requests[0].1,
         Request::Write { write: Write::Delete { expected: ExpectedVersion::Exactly(3), .. }, .. }
-    ));
+    );
     link.refuse(requests[0].0, ErrorCode::BadVersion);
     world.run();
     let error = outcome.take().unwrap().unwrap_err();
@@ -290,10 +291,10 @@ fn builders_send_the_options_that_they_were_given() {
         .collect();
     assert_eq!(modes[0], (CreateMode::EPHEMERAL_SEQUENTIAL, Some(Bytes::from("me"))));
     assert_eq!(modes[1], (CreateMode::CONTAINER, None));
-    assert!(matches!(modes[2].0.lifetime, Lifetime::Ttl(ttl) if ttl.as_millis() == 5));
-    assert!(matches!(requests[3], Request::Read { level: ReadLevel::Linearizable, watch: false, .. }));
-    assert!(matches!(requests[4], Request::Read { level: ReadLevel::Local, .. }));
-    assert!(matches!(requests[5], Request::Write { write: Write::DeleteTree { limit: 7, .. }, .. }));
+    assert_matches!(modes[2].0.lifetime, Lifetime::Ttl(ttl) if ttl.as_millis() == 5);
+    assert_matches!(requests[3], Request::Read { level: ReadLevel::Linearizable, watch: false, .. });
+    assert_matches!(requests[4], Request::Read { level: ReadLevel::Local, .. });
+    assert_matches!(requests[5], Request::Write { write: Write::DeleteTree { limit: 7, .. }, .. });
 
     let path = ZnodePath::parse("/locks/n-0000000003").unwrap();
     link.answer(1, Answer::Written(WriteResult::Created { path: path.clone(), stat: stat() }));
@@ -306,7 +307,7 @@ fn invalid_ttl_fails_without_a_request() {
     let mut world = World::new();
     let mut link = world.attach();
     let outcome = world.issue(world.client.create("/t", "").ttl(std::time::Duration::ZERO));
-    assert!(matches!(outcome.take(), Some(Err(ClientError::InvalidTtl(_)))));
+    assert_matches!(outcome.take(), Some(Err(ClientError::InvalidTtl(_))));
     assert!(link.requests().is_empty());
 }
 
@@ -362,10 +363,10 @@ fn credentials_are_sent_first_on_every_connection() {
     let requests = link.requests();
     assert_eq!(requests[0].1, Request::Authenticate(credentials));
     assert_eq!(set_of(&requests[1].1), ("/a".into(), number(1, 1)));
-    assert!(matches!(
+    assert_matches!(
         world.issue(world.client.add_auth("kerberos", "x")).take(),
         Some(Err(ClientError::UnknownScheme(_)))
-    ));
+    );
 }
 
 #[test]
@@ -478,7 +479,7 @@ fn local_read_passes_a_write_that_waits_and_does_not_hold_it_up() {
     world.issue(world.client.set("/a", "x"));
     world.issue(world.client.exists("/a").local());
     let requests = link.requests();
-    assert!(matches!(requests[..], [_, (_, Request::Read { level: ReadLevel::Local, .. })]));
+    assert_matches!(requests[..], [_, (_, Request::Read { level: ReadLevel::Local, .. })]);
     link.refuse(requests[0].0, ErrorCode::NoNode);
     world.run();
     assert_eq!(

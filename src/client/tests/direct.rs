@@ -1,5 +1,6 @@
 //! Tests of direct reads: those that a client answers on its own thread. No driver runs during such a read.
 
+use std::assert_matches;
 use std::cell::{Cell, RefCell};
 use std::future::IntoFuture;
 use std::pin::pin;
@@ -175,7 +176,7 @@ fn new_data_is_not_read_before_a_resumed_watch_reports_its_loss() {
         assert!(item.is_ready() || client.shared().read_directly(&clock, &get).is_none());
         item
     }));
-    assert!(matches!(item, Some(WatchItem::Lost { .. })), "{item:?}");
+    assert_matches!(item, Some(WatchItem::Lost { .. }));
 }
 
 #[test]

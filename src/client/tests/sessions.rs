@@ -1,3 +1,4 @@
+use std::assert_matches;
 use std::future::{Future as _, IntoFuture as _};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -141,7 +142,7 @@ fn session_survives_an_outage_of_any_length() {
     let tag = link.requests()[0].0;
     link.answer(tag, set());
     world.run();
-    assert!(matches!(write.take(), Some(Ok(_))));
+    assert_matches!(write.take(), Some(Ok(_)));
 }
 
 #[test]
@@ -402,7 +403,7 @@ fn pending_calls_are_executed_after_the_last_handle_is_dropped() {
         requests = link.requests();
         link.answer(requests[0].0, set());
         pool.run_until_stalled();
-        assert!(matches!(write.take(), Some(Ok(_))));
+        assert_matches!(write.take(), Some(Ok(_)));
     }
     assert_eq!(requests[1].1, Request::CloseSession);
 }

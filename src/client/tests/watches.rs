@@ -1,3 +1,5 @@
+use std::assert_matches;
+
 use futures::FutureExt as _;
 
 use super::super::{ClientError, ClientOptions, OneShotWatch, SessionState, WatchItem, WatchStream};
@@ -41,7 +43,7 @@ fn one_shot_watch_reports_one_change() {
     let mut link = world.attach();
     let read = world.issue(world.client.get("/a").watch());
     let requests = link.requests();
-    assert!(matches!(requests[0].1, Request::Read { watch: true, .. }));
+    assert_matches!(requests[0].1, Request::Read { watch: true, .. });
     link.zxid = 4;
     link.answer(requests[0].0, data());
     world.run();
@@ -122,7 +124,7 @@ fn one_shot_watches_are_restored_with_the_last_complete_zxid() {
         }),
         "the watches must be restored before the pending calls are sent again"
     );
-    assert!(matches!(requests[1].1, Request::Write { .. }));
+    assert_matches!(requests[1].1, Request::Write { .. });
     link.event(Zxid::ZERO, Deleted, "/data");
     link.answer(requests[0].0, Answer::Done);
     world.run();
@@ -137,7 +139,7 @@ fn one_shot_watches_are_restored_with_the_last_complete_zxid() {
 fn watch(world: &mut World, link: &mut ServerLink, path: &str) -> OneShotWatch {
     let read = world.issue(world.client.get(path).watch());
     let requests = link.requests();
-    assert!(matches!(requests[..], [(_, Request::Read { watch: true, .. })]), "{requests:?}");
+    assert_matches!(requests[..], [(_, Request::Read { watch: true, .. })], "{requests:?}");
     link.answer(requests[0].0, data());
     world.run();
     read.take().unwrap().unwrap().watch
@@ -212,7 +214,7 @@ fn removal_never_removes_a_later_watch() {
         if let Some(Ok(watched)) = read.take() {
             link.event(zxid(5), DataChanged, "/a");
             world.run();
-            assert!(matches!(watched.watch.now_or_never(), Some(Ok(_))));
+            assert_matches!(watched.watch.now_or_never(), Some(Ok(_)));
         }
     }
     // A local read can overtake earlier requests, so it waits until the removal is done.
@@ -226,7 +228,7 @@ fn removal_never_removes_a_later_watch() {
     let tag = link.requests()[0].0;
     link.answer(tag, data());
     world.run();
-    assert!(matches!(read.take(), Some(Ok(_))));
+    assert_matches!(read.take(), Some(Ok(_)));
 }
 
 #[test]
@@ -254,10 +256,7 @@ fn interrupted_restore_does_not_advance_the_zxid_of_watches() {
     link.close(CloseReason::NotServing);
     let mut link = reconnect(&mut world);
     let restore = &link.requests()[1].1;
-    assert!(
-        matches!(restore, Request::Watch(WatchRequest::Restore { since, .. }) if *since == zxid(30)),
-        "{restore:?}"
-    );
+    assert_matches!(restore, Request::Watch(WatchRequest::Restore { since, .. }) if *since == zxid(30));
 }
 
 #[test]
@@ -401,7 +400,7 @@ fn scn_63_watch_that_cannot_resume_reports_lost_events_and_continues() {
     link.answer(tag, Answer::Compacted { through: zxid(500) });
     world.run();
     let requests = watch_requests(&mut link);
-    assert!(matches!(requests[0].1, WatchRequest::Resume { since: Zxid::MAX, .. }));
+    assert_matches!(requests[0].1, WatchRequest::Resume { since: Zxid::MAX, .. });
     assert!(items(&mut stream).is_empty());
     link.zxid = 901;
     link.answer(requests[0].0, Answer::Done);

@@ -113,7 +113,9 @@ pub(super) fn hash_fields<T: Serialize + DeserializeOwned>(
     bytes: Option<&[u8]>,
 ) -> Option<FieldHashes> {
     let mut hashes = survey::hash_fields(state)?;
-    hashes.keep_lists(bytes.map_or(0, <[u8]>::len), || survey::hash_fields(&decode_here::<T>(bytes?).ok()?));
+    hashes.keep_lists(bytes.map_or_default(<[u8]>::len), || {
+        survey::hash_fields(&decode_here::<T>(bytes?).ok()?)
+    });
     Some(hashes)
 }
 

@@ -206,7 +206,7 @@ impl Surveyor {
     #[inline]
     fn begin(&mut self, kind: u64, variant: Option<&'static str>) -> Result<Collection<'_>, Failed> {
         self.count(kind, 0)?;
-        self.tally_value(if self.tally.is_some() { variant.map_or(0, hash) } else { 0 });
+        self.tally_value(if self.tally.is_some() { variant.map_or_default(hash) } else { 0 });
         Ok(Collection { surveyor: self, variant, content: 0, key: 0, has_fields: true, items: Some(0) })
     }
 
@@ -372,7 +372,7 @@ impl Collection<'_> {
         if self.has_fields {
             return self.surveyor.descend_into(self.key, value).map(|content| self.add(self.key, content));
         }
-        let outer = self.surveyor.tally.as_ref().map_or(0, |tally| tally.keys);
+        let outer = self.surveyor.tally.as_ref().map_or_default(|tally| tally.keys);
         if let Some(tally) = &mut self.surveyor.tally {
             tally.keys = mix(outer, self.key);
         }

@@ -118,7 +118,7 @@ impl Driver {
                      state; see `cause`"
                 );
             }
-            let slow_calls = status.slow_calls.saturating_sub(last.map_or(0, |last| last.slow_calls));
+            let slow_calls = status.slow_calls.saturating_sub(last.map_or_default(|last| last.slow_calls));
             if slow_calls > 0 {
                 tracing::warn!(
                     %server, machine = name.as_str(), slow_calls, ?longest_apply, ?longest_query, ?longest_copy,

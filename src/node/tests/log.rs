@@ -1,5 +1,7 @@
 //! Tests of the warnings that a server logs.
 
+use std::assert_matches;
+
 use futures::executor::block_on;
 
 use super::*;
@@ -53,7 +55,7 @@ fn snapshot_that_is_not_saved_is_logged_with_the_cause() {
     let chunk = SnapshotChunk { zxid: Zxid::from_u64(1), offset: 7, bytes: "x".into(), last: false };
     let cause = block_on(storage.save_snapshot(chunk.clone())).unwrap_err();
     let done = block_on(perform(&storage, StorageTask::SaveSnapshot(chunk))).unwrap();
-    assert!(matches!(done, StorageDone::SnapshotSaved { is_saved: false, .. }));
+    assert_matches!(done, StorageDone::SnapshotSaved { is_saved: false, .. });
     assert_eq!(log.warnings(&format!("a snapshot could not be saved: {cause}")), 1);
 }
 

@@ -1,5 +1,7 @@
 //! Tests with clients that read their replies too slowly, or write more than the server has capacity for.
 
+use std::assert_matches;
+
 use super::*;
 
 /// Starts a server whose root has 1,000 children with names of 100 bytes.
@@ -49,12 +51,12 @@ fn clients_with_the_most_waiting_bytes_are_cut_off_at_the_limit() {
     for taken in cut_off {
         assert_eq!(taken[..], [Delivery::Closed(CloseReason::Overloaded)]);
     }
-    assert!(matches!(deliveries(&mut modest)[..], [Delivery::Reply(_)]), "`modest` still gets its reply");
+    assert_matches!(deliveries(&mut modest)[..], [Delivery::Reply(_)], "`modest` still gets its reply");
     // Dropping these connections frees the memory of their unread deliveries.
     drop(greedy);
     let mut late = world.connect();
     world.send(&mut late, 0, list());
-    assert!(matches!(deliveries(&mut late)[..], [Delivery::Reply(_)]));
+    assert_matches!(deliveries(&mut late)[..], [Delivery::Reply(_)]);
 }
 
 #[test]
@@ -153,7 +155,7 @@ fn client_that_requests_many_very_long_lists_receives_them_all() {
     for _ in 0..100 {
         world.pool.run_until_stalled();
         for delivery in deliveries(&mut client) {
-            assert!(matches!(delivery, Delivery::Reply(reply) if reply.result.is_ok()));
+            assert_matches!(delivery, Delivery::Reply(reply) if reply.result.is_ok());
             lists += 1;
         }
     }

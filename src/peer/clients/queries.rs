@@ -180,7 +180,7 @@ fn read_together(
     for path in &paths {
         let readable =
             tree.lookup(path.as_str()).filter(|(_, acl)| acl.permits(Permissions::READ, &caller.identities));
-        let data_len = readable.map_or(0, |(stat, _)| stat.data_length.unsigned_abs() as usize);
+        let data_len = readable.map_or_default(|(stat, _)| stat.data_length.unsigned_abs() as usize);
         *work += 1;
         len += Query::NODE_LEN + path.as_str().len() + data_len;
         largest = largest.max(data_len);

@@ -72,7 +72,7 @@ impl Clients {
             *load = WatchLoad { waiting: tip, ..WatchLoad::default() };
         }
         load.transactions += 1;
-        load.took += load.busy_at.map_or(Duration::ZERO, |last| core.now.time.since(last));
+        load.took += load.busy_at.map_or_default(|last| core.now.time.since(last));
         let waits_for_disk =
             core.protocol.zab().durable_tip() <= applied && !core.config.answers_before_local_sync;
         load.busy_at =

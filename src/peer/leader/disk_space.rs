@@ -26,7 +26,7 @@ impl Leader {
             return Ok(());
         }
         let has_space = |server| !self.full_disks.contains(&server) && core.is_synced(server);
-        if core.protocol.zab().quorum().is_reached(has_space) { Ok(()) } else { Err(ErrorCode::DiskFull) }
+        core.protocol.zab().quorum().is_reached(has_space).ok_or(ErrorCode::DiskFull)
     }
 }
 

@@ -135,7 +135,7 @@ impl StateBuilder {
     /// Returns an error if the node is too large, or if its parent or its session does not exist.
     pub fn add_node(&mut self, node: NodeCopy) -> Result<(), BuildError> {
         let NodeCopy { path, data, acl, lifetime, owner, czxid, mzxid, pzxid, .. } = node;
-        let len = path.name().len() + data.as_ref().map_or(0, Bytes::len);
+        let len = path.name().len() + data.as_ref().map_or_default(Bytes::len);
         if len > MAX_NODE_LEN {
             return Err(BuildError::TooLong(len));
         }

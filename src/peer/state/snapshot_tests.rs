@@ -1,5 +1,7 @@
 //! Tests that encode snapshots and restore them, intact or corrupted.
 
+use std::assert_matches;
+
 use bytes::Bytes;
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -82,10 +84,7 @@ fn invalid_snapshot_is_refused_with_a_reason() {
     let whole = saved();
     let error = |bytes: &[u8]| load(bytes, 100).unwrap_err();
     for len in 0..whole.len() {
-        assert!(
-            matches!(error(&whole[..len]), RestoreError::Truncated | RestoreError::Digest { .. }),
-            "{len}"
-        );
+        assert_matches!(error(&whole[..len]), RestoreError::Truncated | RestoreError::Digest { .. }, "{len}");
     }
     assert_eq!(error(&[&whole[..], &[0]].concat()), RestoreError::Truncated);
     assert_eq!(error(&[&whole[..], &[0xff; 4]].concat()), CodecError::TooLong(u32::MAX as usize).into());
@@ -109,7 +108,7 @@ fn digest_of_another_version_is_not_compared() {
     let mut bytes = saved();
     let at = digest_version_at(&bytes);
     bytes[at + 3] ^= 1;
-    assert!(matches!(load(&bytes, 100), Err(RestoreError::Digest { .. })));
+    assert_matches!(load(&bytes, 100), Err(RestoreError::Digest { .. }));
     bytes[at] += 1;
     assert_eq!(load(&bytes, 100).unwrap().digest(), sample().digest());
 }

@@ -1,6 +1,7 @@
 //! A test cluster that runs several peers in one thread, in virtual time. The network has a fixed latency, and each
 //! peer's storage survives a restart.
 
+use std::assert_matches;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -224,7 +225,7 @@ impl Cluster {
                 Output::Store(read) => {
                     peer.handle_input(self.clock(), Input::Stored(block_on(perform(&disk, read)).unwrap()))
                 }
-                output => assert!(matches!(output, Output::Send { .. } | Output::SetPeers(_)), "{output:?}"),
+                output => assert_matches!(output, Output::Send { .. } | Output::SetPeers(_)),
             }
             if let Some(task) = peer.poll_decoding() {
                 peer.handle_decoded(self.clock(), task.run());

@@ -1,5 +1,6 @@
 //! Servers whose memory is corrupted. Only the corrupted servers halt, a restart repairs them, and no data is lost.
 
+use std::assert_matches;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -21,7 +22,7 @@ fn data(cluster: &mut Cluster, client: ClientId, path: &str) -> String {
 #[track_caller]
 fn change(cluster: &mut Cluster, client: ClientId, path: &str, to: &'static str) {
     let answer = cluster.ask(client, write(set(path, to)));
-    assert!(matches!(answer, Ok(Answer::Written(WriteResult::DataSet(_)))), "{answer:?}");
+    assert_matches!(answer, Ok(Answer::Written(WriteResult::DataSet(_))));
 }
 
 /// Creates the node `/config` on all servers, and flips a bit of its data in the memory of one server: the leader if
@@ -67,7 +68,7 @@ fn scn_62_only_the_corrupted_server_halts_and_a_restart_repairs_it() {
         change(&mut cluster, writer, "/config", "new");
         cluster.run_until("the corrupted server halts", |c| c.halted.is_some());
         let why = cluster.halted.take().unwrap();
-        assert!(matches!(why, Halt::Diverged { .. }), "{why:?}");
+        assert_matches!(why, Halt::Diverged { .. });
         assert!(why.to_string().contains("Restart this server"), "{why}");
         assert!(why.to_string().contains("Never restore more than a minority"), "{why}");
         assert!(!why.to_string().contains("empty"), "must not advise emptying an intact disk: {why}");
@@ -104,7 +105,7 @@ fn corrupted_state_is_found_by_the_next_snapshot_and_never_saved() {
             }
         }
         cluster.run_until("the corrupted server halts", |c| c.halted.is_some());
-        assert!(matches!(cluster.halted, Some(Halt::Damaged { .. })), "{:?}", cluster.halted);
+        assert_matches!(cluster.halted, Some(Halt::Damaged { .. }));
         cluster.run_for(Duration::from_secs(2));
         restart_all(&mut cluster);
         let reader = cluster.connect(wrong);

@@ -1,5 +1,6 @@
 //! Which requests are expensive, and how the clients of several servers share the capacity of the leader.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use super::cluster::{Cluster, set, sid, write};
@@ -20,7 +21,7 @@ fn large(path: &str) -> Request {
 
 fn place(cluster: &Cluster, client: ClientId, tag: u64) -> Zxid {
     let (zxid, result) = &cluster.clients[&client].replies[&tag];
-    assert!(matches!(result, Ok(Answer::Written(_) | Answer::Done)), "{result:?}");
+    assert_matches!(result, Ok(Answer::Written(_) | Answer::Done));
     *zxid
 }
 

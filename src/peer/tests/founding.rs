@@ -1,5 +1,6 @@
 //! Operators' mistakes that must not lead to a second ensemble, or to one that lacks acknowledged writes.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use futures::executor::block_on;
@@ -290,8 +291,9 @@ fn first_leader_that_is_cut_off_does_not_take_its_followers_for_emptied() {
     create(&mut cluster, 1, "/a");
     cluster.isolate(sid(3));
     assert_eq!(serving(&mut cluster, &[1, 2, 3]), [1, 2]);
-    assert!(
-        matches!(problems(&cluster, 3)[..], [EnsembleProblem::NotServing { .. }]),
+    assert_matches!(
+        problems(&cluster, 3)[..],
+        [EnsembleProblem::NotServing { .. }],
         "only its outage is a problem"
     );
 }

@@ -1,5 +1,6 @@
 //! A peer reads its storage through its outputs.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use futures::executor::block_on;
@@ -93,7 +94,7 @@ fn loading_peer_claims_its_data_and_refuses_clients() {
         output => panic!("{output:?}"),
     };
     assert_eq!([claimed_to(peer.poll_output()), claimed_to(peer.poll_output())], [sid(2), sid(3)]);
-    assert!(matches!(peer.poll_output(), Some(Output::Store(StorageTask::ReadRecords))));
+    assert_matches!(peer.poll_output(), Some(Output::Store(StorageTask::ReadRecords)));
 
     let notification = Notification { wants_answer: true, ..Notification::LOADING };
     let message = Message::Election { ensemble: None, members: Zxid::ZERO, notification };
@@ -108,10 +109,10 @@ fn loading_peer_claims_its_data_and_refuses_clients() {
         accepts_read_only: true,
     };
     peer.handle_input(Now::default(), Input::Connect(ClientId::new(1), session));
-    assert!(matches!(
+    assert_matches!(
         peer.poll_output(),
         Some(Output::Deliver(_, DeliveryBatch::One(Delivery::Closed(CloseReason::NotServing))))
-    ));
+    );
     assert!(peer.poll_output().is_none());
 }
 
@@ -153,7 +154,7 @@ fn only_voter_refuses_a_log_that_lacks_what_it_has_acknowledged() {
     let read = next_read(&mut peer).unwrap();
     peer.handle_input(Now::default(), Input::Stored(block_on(perform(&disk, read)).unwrap()));
     let halt = peer.poll_output();
-    assert!(matches!(halt, Some(Output::Halt(Halt::NotStarted(PeerError::WritesLost { .. })))), "{halt:?}");
+    assert_matches!(halt, Some(Output::Halt(Halt::NotStarted(PeerError::WritesLost { .. }))));
 }
 
 #[test]

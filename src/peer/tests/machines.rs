@@ -1,5 +1,6 @@
 //! The host's machines: bad requests, and servers whose machines differ.
 
+use std::assert_matches;
 use std::cell::Cell;
 use std::time::Duration;
 
@@ -170,9 +171,7 @@ fn server_with_another_state_halts_before_it_saves_it() {
         _ = add(&mut cluster, client, 1);
     }
     cluster.run_until("a halt", |c| c.halted.is_some());
-    assert!(
-        matches!(&cluster.halted, Some(Halt::Machine(MachineError::Diverged { names, .. })) if names == &["sum"])
-    );
+    assert_matches!(&cluster.halted, Some(Halt::Machine(MachineError::Diverged { names, .. })) if names == &["sum"]);
     let is_saved =
         |(server, event): &(_, _)| *server == sid(1) && matches!(event, PeerEvent::SnapshotSaved { .. });
     assert!(!cluster.events.iter().any(is_saved));
@@ -190,7 +189,7 @@ fn states_without_a_quorum_stay_a_problem_although_the_replies_agree() {
         cluster.run_for(Duration::from_millis(100));
     }
     let problems = cluster.peer(cluster.leader().unwrap()).problems(cluster.clock());
-    assert!(matches!(problems[..], [EnsembleProblem::StatesDiffer { .. }]), "{problems:?}");
+    assert_matches!(problems[..], [EnsembleProblem::StatesDiffer { .. }], "{problems:?}");
     assert_eq!(snapshots(&cluster), 0);
 }
 

@@ -1,5 +1,6 @@
 //! The order of answers and events that clients rely on.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use super::cluster::{Cluster, Received, create, read, set, sid, write};
@@ -79,8 +80,8 @@ fn watch_event_arrives_once_and_before_the_new_data() {
     assert_eq!(data(&found), b"2");
     let received = &cluster.clients[&watcher].received;
     assert_eq!(received.len(), 2, "{received:?}");
-    assert!(matches!(&received[0], Received::Event(event) if event.kind == WatchEventKind::DataChanged));
-    assert!(matches!(received[1], Received::Reply(_)));
+    assert_matches!(&received[0], Received::Event(event) if event.kind == WatchEventKind::DataChanged);
+    assert_matches!(received[1], Received::Reply(_));
 }
 
 #[test]
@@ -163,7 +164,7 @@ fn multi_succeeds_or_fails_as_a_whole() {
     assert_eq!((refusal.code, refusal.operation), (ErrorCode::BadVersion, Some(2)));
     assert!(!cluster.exists(client, "/m"));
     let done = cluster.ask(client, multi(0)).unwrap();
-    assert!(matches!(done, Answer::Written(WriteResult::Multi(results)) if results.len() == 3));
+    assert_matches!(done, Answer::Written(WriteResult::Multi(results)) if results.len() == 3);
     assert!(cluster.exists(client, "/m/a"));
 }
 
@@ -206,9 +207,7 @@ fn resumed_watch_returns_missed_events() {
     for number in 0..10 {
         cluster.create(client, &format!("/r/more-{number}"), CreateMode::PERSISTENT);
     }
-    assert!(
-        matches!(cluster.ask(client, resume(since)), Ok(Answer::Compacted { through }) if through > since)
-    );
+    assert_matches!(cluster.ask(client, resume(since)), Ok(Answer::Compacted { through }) if through > since);
 }
 
 #[test]

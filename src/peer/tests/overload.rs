@@ -1,5 +1,6 @@
 //! Transactions that cause too many watch events.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use super::cluster::{Cluster, Received, create, set, sid, write};
@@ -32,7 +33,7 @@ fn watcher_with_too_many_events_is_disconnected_and_misses_nothing() {
 
     let again = cluster.connect(sid(2));
     let resumed = cluster.ask(again, Request::Watch(WatchRequest::Resume { path: path.into(), mode, since }));
-    assert!(matches!(resumed, Ok(Answer::Resumed { missed }) if missed.len() == 10));
+    assert_matches!(resumed, Ok(Answer::Resumed { missed }) if missed.len() == 10);
 }
 
 /// Starts three servers, with two clients at server 2 that watch everything.
@@ -121,7 +122,7 @@ fn server_that_loses_its_link_keeps_pending_events_for_clients_that_resume() {
     let again = cluster.connect(sid(2));
     let resume = WatchRequest::Resume { path: "/".into(), mode: WatchMode::PersistentRecursive, since };
     let resumed = cluster.ask(again, Request::Watch(resume));
-    assert!(matches!(resumed, Ok(Answer::Resumed { missed }) if missed.len() == 2 * NODES));
+    assert_matches!(resumed, Ok(Answer::Resumed { missed }) if missed.len() == 2 * NODES);
 }
 
 /// Commits the given number of bursts, each of 1,000 writes to one node. The node is watched by 30 clients of server 2.

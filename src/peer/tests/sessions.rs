@@ -1,5 +1,6 @@
 //! Sessions from the clients' point of view.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use super::cluster::{Cluster, create, set, sid, write};
@@ -385,7 +386,7 @@ fn small_write_with_the_id_of_a_large_multi_does_not_get_its_answer() {
         assert_eq!(cluster.ask(client, small()), Err(ErrorCode::BadArguments.into()));
     }
     let answer = cluster.ask(client, large());
-    assert!(matches!(answer, Ok(Answer::Written(WriteResult::Multi(results))) if results.len() == 100));
+    assert_matches!(answer, Ok(Answer::Written(WriteResult::Multi(results))) if results.len() == 100);
 }
 
 #[test]

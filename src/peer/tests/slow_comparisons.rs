@@ -1,5 +1,6 @@
 //! Comparisons whose hashing takes long enough for other things to happen. The servers 4 and 5 begin as observers.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -193,10 +194,8 @@ fn server_with_a_slow_comparison_reports_its_wait_and_serves_only_after_the_verd
             cluster.run_for(seconds(40));
             assert!(!has_served(&cluster, 5));
             let found = reported(&cluster);
-            assert!(
-                matches!(&found[..], [EnsembleProblem::NotServing { reason }] if reason.contains(awaited)),
-                "{found:?}"
-            );
+            assert_matches!(&found[..], [EnsembleProblem::NotServing { reason }] if reason.contains(awaited),
+                "{found:?}");
             cluster.run_for(seconds(15));
             assert_eq!((has_diverged(&cluster), has_served(&cluster, 5)), (diverges, !diverges));
         }

@@ -1,5 +1,6 @@
 //! What the start of one server costs the others, and what they still save and notice. The servers 4 and 5 are observers.
 
+use std::assert_matches;
 use std::cell::Cell;
 use std::time::Duration;
 
@@ -111,7 +112,7 @@ fn hashes_of_the_voters_halt_an_observer_that_starts_with_another_state() {
     cluster.may_halt = Some(sid(4));
     restart(&mut cluster, 4, with::<Careless>);
     cluster.run_until("it halts or serves", |c| c.halted.is_some() || c.peer(sid(4)).accepts_clients());
-    assert!(matches!(cluster.halted, Some(Halt::Machine(MachineError::Diverged { .. }))));
+    assert_matches!(cluster.halted, Some(Halt::Machine(MachineError::Diverged { .. })));
     assert_eq!(saved(&cluster), [0; 5]);
 }
 
@@ -135,7 +136,7 @@ fn observer_that_got_no_result_is_asked_again_when_a_voter_returns() {
         cluster.may_all_halt = true;
         cluster.start(sid(2));
         cluster.run_for(Duration::from_secs(3));
-        assert!(matches!(cluster.halted, Some(Halt::Machine(MachineError::Diverged { .. }))));
+        assert_matches!(cluster.halted, Some(Halt::Machine(MachineError::Diverged { .. })));
     }
 }
 
@@ -157,7 +158,7 @@ fn each_server_follows_its_own_limits() {
     roll(&mut cluster, 4, every::<Small, 60>);
     cluster.events.clear();
     add(&mut cluster, 50);
-    assert!(matches!(saved(&cluster), [(4..), (4..), (4..), 1, (4..)]), "{:?}", saved(&cluster));
+    assert_matches!(saved(&cluster), [(4..), (4..), (4..), 1, (4..)]);
 
     let mut cluster = fleet(with::<Small>, 0);
     roll(&mut cluster, 4, every::<Small, 10>);

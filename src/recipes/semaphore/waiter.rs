@@ -124,11 +124,11 @@ impl Standing {
         let in_front = if is_on_page {
             before(&names, own).len()
         } else {
-            let first = names.first().and_then(|name| sequence(name)).map_or(0, |(_, first)| first);
+            let first = names.first().and_then(|name| sequence(name)).map_or_default(|(_, first)| first);
             own.saturating_sub(first).min(line.num_children.unsigned_abs().saturating_sub(1).into()) as usize
         };
         Ok(Self {
-            leases: leases.map_or(0, |leases| leases.num_children.unsigned_abs() as usize),
+            leases: leases.map_or_default(|leases| leases.num_children.unsigned_abs() as usize),
             in_front,
             through: leases.map_or(Zxid::ZERO, |leases| leases.pzxid).max(line.pzxid),
         })

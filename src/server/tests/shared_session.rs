@@ -1,5 +1,7 @@
 //! `shared_client` with callers on several runtimes.
 
+use std::assert_matches;
+
 use futures::executor::block_on;
 
 use super::own_thread::host;
@@ -75,7 +77,7 @@ fn session_expires_while_all_its_runtimes_stand_still() {
         let found = observer.exists("/held").watch().await.unwrap();
         if found.value.is_some() {
             let deleted = tokio::time::timeout(Duration::from_secs(120), found.watch).await;
-            assert!(matches!(deleted, Ok(Ok(_))), "the node of the hung runtime stays");
+            assert_matches!(deleted, Ok(Ok(_)), "the node of the hung runtime stays");
         }
     });
 }

@@ -1,3 +1,4 @@
+use std::assert_matches;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::future::{pending, poll_fn};
 use std::sync::Arc;
@@ -215,10 +216,10 @@ fn misdirected_frames_are_a_violation() {
     let wrap = |end| -> Box<dyn Transport> {
         Box::new(ChangedSend(end, |end: &HubTransport, _, lane, frame| end.send(TWO, lane, frame)))
     };
-    assert!(matches!(
+    assert_matches!(
         check_wrapped(wrap),
         Err(Violation::Damaged { at: TWO, .. } | Violation::NeverArrived { .. })
-    ));
+    );
 }
 
 #[test]

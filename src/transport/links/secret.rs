@@ -219,7 +219,7 @@ impl KnownKeys {
 
     fn check(&self, presented: &CertificateDer<'_>) -> Result<(), Error> {
         let is_known = self.keys.iter().any(|key| **presented == **key);
-        if is_known { Ok(()) } else { Err(CertificateError::UnknownIssuer.into()) }
+        is_known.ok_or_else(|| CertificateError::UnknownIssuer.into())
     }
 }
 
@@ -289,6 +289,8 @@ impl ClientCertVerifier for KnownKeys {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
     use tokio_rustls::{TlsAcceptor, TlsConnector};
 
@@ -328,10 +330,10 @@ mod tests {
                 is_heard(configs(saved.as_bytes()).unwrap().0, configs(SECRET.as_bytes()).unwrap().1).await
             );
         }
-        assert!(matches!(
+        assert_matches!(
             configs(format!("{}\n", &SECRET[1..]).as_bytes()),
             Err(TransportError::ShortSecret(31))
-        ));
+        );
     }
 
     #[tokio::test]

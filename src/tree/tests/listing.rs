@@ -1,5 +1,7 @@
 //! Tests of nodes with very many children.
 
+use std::assert_matches;
+
 use super::*;
 
 fn names(tree: &Tree, read: &Read) -> (Vec<Box<str>>, u64) {
@@ -23,7 +25,7 @@ fn few_very_long_names_are_cheap_to_list_and_end_a_page_early() {
     let (all, visited) = names(&leader.tree, &Read::Children { path: "/p".into() });
     assert!(all.len() == 11 && visited < 100, "{} names, {visited} visits", all.len());
     let page = leader.read(&Read::ChildrenPage { path: "/p".into(), after: None, limit: u32::MAX });
-    assert!(matches!(page, Ok(ReadResult::ChildrenPage { names, next: Some(_), .. }) if names == all[..9]));
+    assert_matches!(page, Ok(ReadResult::ChildrenPage { names, next: Some(_), .. }) if names == all[..9]);
 }
 
 #[test]

@@ -289,7 +289,7 @@ impl Model {
         let children = self.children(path).len();
         Stat {
             cversion: 2 * node.created as i32 - children as i32,
-            data_length: node.data.as_ref().map_or(0, Bytes::len) as i32,
+            data_length: node.data.as_ref().map_or_default(Bytes::len) as i32,
             num_children: children as i32,
             ..node.stat
         }
@@ -328,11 +328,11 @@ fn valid(path: &RequestPath) -> Result<String, ErrorCode> {
 }
 
 fn permitted(caller: &Caller, acl: &Acl, wanted: Permissions) -> Result<(), ErrorCode> {
-    if acl.permits(wanted, &caller.identities) { Ok(()) } else { Err(ErrorCode::NoAuth) }
+    acl.permits(wanted, &caller.identities).ok_or(ErrorCode::NoAuth)
 }
 
 fn version(expected: ExpectedVersion, actual: i32) -> Result<(), ErrorCode> {
-    if expected.matches(actual) { Ok(()) } else { Err(ErrorCode::BadVersion) }
+    expected.matches(actual).ok_or(ErrorCode::BadVersion)
 }
 
 /// Replaces an `auth` entry with the caller's identity. Supports only ACLs with one entry and callers with one identity.

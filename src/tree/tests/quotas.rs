@@ -192,7 +192,7 @@ proptest! {
             for (target, ..) in nodes.iter().filter(|(path, ..)| !path.is_within("/zookeeper")) {
                 let within = nodes.iter().filter(|(path, ..)| path.is_within(target.as_str()));
                 let counted = within.filter(|(path, ..)| !path.is_within("/zookeeper"));
-                let usage = counted.map(|(_, data, ..)| Usage::of_node(data.as_ref().map_or(0, Bytes::len)));
+                let usage = counted.map(|(_, data, ..)| Usage::of_node(data.as_ref().map_or_default(Bytes::len)));
                 let usage = usage.fold(Usage::default(), Usage::plus);
                 prop_assert_eq!(leader.outstanding.usage(&leader.tree, target.as_str()), usage, "{}", target);
                 prop_assert_eq!(outstanding.usage(&tree, target.as_str()), usage, "{}", target);

@@ -1,3 +1,5 @@
+use std::assert_matches;
+
 use crate::types::{AclEntry, ChangeKind, ChildCursor, Permissions};
 
 use super::super::node::Revision;
@@ -106,10 +108,7 @@ fn sequence_counter_does_not_wrap_at_32_bits() {
     ] {
         leader.tree.slab.get_mut(id).extra_mut().created = created;
         let written = leader.write(&create("/q/n", CreateMode::PERSISTENT_SEQUENTIAL));
-        assert!(
-            matches!(&written, Ok(WriteResult::Created { path, .. }) if path.as_str() == name),
-            "{written:?}"
-        );
+        assert_matches!(&written, Ok(WriteResult::Created { path, .. }) if path.as_str() == name);
     }
 }
 
@@ -257,9 +256,7 @@ fn other_writes_report_errors_in_zookeepers_order() {
     ] {
         assert_eq!(leader.refused(&write), expected, "{write:?}");
     }
-    assert!(
-        matches!(leader.write(&acl_at("/a", Acl::read_only(), 0)), Ok(WriteResult::AclSet(stat)) if stat.aversion == 1 && stat.version == 0)
-    );
+    assert_matches!(leader.write(&acl_at("/a", Acl::read_only(), 0)), Ok(WriteResult::AclSet(stat)) if stat.aversion == 1 && stat.version == 0);
 }
 
 #[test]
@@ -275,7 +272,7 @@ fn multi_sees_its_own_effects_and_is_atomic() {
     ]);
     let Ok(WriteResult::Multi(results)) = leader.write(&all) else { panic!() };
     assert_eq!(results.len(), 6);
-    assert!(matches!(&results[2], WriteResult::Created { path, .. } if path.as_str() == "/m/s-0000000001"));
+    assert_matches!(&results[2], WriteResult::Created { path, .. } if path.as_str() == "/m/s-0000000001");
     let stat = leader.stat("/m");
     assert_eq!([stat.czxid, stat.mzxid, stat.pzxid], [leader.zxid; 3]);
     assert_eq!((stat.version, stat.cversion, stat.num_children), (1, 3, 1));

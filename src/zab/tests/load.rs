@@ -1,5 +1,6 @@
 //! Heavy load: long histories, learners that lag, requests that must wait.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -272,7 +273,7 @@ fn leader_with_a_backlog_of_deliveries_still_processes_requests() {
     let mut outputs = std::iter::from_fn(|| leader.poll_output());
     let first =
         outputs.find(|output| matches!(output, ZabOutput::Deliver { .. } | ZabOutput::Forwarded { .. }));
-    assert!(matches!(first, Some(ZabOutput::Forwarded { .. })));
+    assert_matches!(first, Some(ZabOutput::Forwarded { .. }));
     assert!(outputs.any(|output| matches!(output, ZabOutput::Deliver { .. })));
 }
 

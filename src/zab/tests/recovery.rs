@@ -1,6 +1,7 @@
 //! Recovery scenarios in which real systems have failed (see `tests/docs/scenarios.txt`). They vary which data is on which disk
 //! when the power fails.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use crate::types::{EntryId, Lineage, LogEntry, LogOp, Zxid};
@@ -341,7 +342,7 @@ fn scn_14_crash_during_a_snapshot_keeps_the_old_state() {
     net.run(Duration::from_millis(50));
     // Another leader still has the log and synchronises S2 with a DIFF.
     net.form(3, &[2]);
-    assert!(matches!(modes(&mut net, 3, 2)[..], [SyncMode::Diff(_)]));
+    assert_matches!(modes(&mut net, 3, 2)[..], [SyncMode::Diff(_)]);
     assert_same_history(&mut net, &[2, 3]);
 }
 

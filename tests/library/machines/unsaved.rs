@@ -1,5 +1,6 @@
 //! A state that cannot be saved.
 
+use std::assert_matches;
 use std::fs;
 use std::time::Duration;
 
@@ -81,10 +82,7 @@ async fn emptied_server_catches_up_and_a_backup_restores_until_a_corrected_progr
         join_all(servers.iter().map(save_snapshot)).await;
     }
     let reply = list.send(13).await;
-    assert!(
-        matches!(&reply, Err(ClientError::UndecodableReply(why)) if why.contains("unlucky")),
-        "{reply:?}"
-    );
+    assert_matches!(&reply, Err(ClientError::UndecodableReply(why)) if why.contains("unlucky"));
     let text = await_problem(&servers[0]).await;
     assert!(text.contains("unlucky, in the field \\\"items\\\""), "{text}");
     assert!(text.contains("MiB of the disk are free") || cfg!(windows), "{text}");

@@ -1,5 +1,7 @@
 //! A running `Consensus` or `Peer`, behind one interface.
 
+use std::assert_matches;
+
 use quorate::consensus::{Consensus, ConsensusConfig, ConsensusInput, ConsensusOutput};
 use quorate::consensus::{Role, StorageDone, StorageTask};
 use quorate::hooks::{no_records, peer_without_records};
@@ -60,7 +62,7 @@ impl Process {
                 Some(Output::Store(read)) => {
                     peer.handle_input(now, Input::Stored(finish(perform(&disk.storage, read))?))
                 }
-                output => assert!(matches!(output, Some(Output::Send { .. })), "{output:?}"),
+                output => assert_matches!(output, Some(Output::Send { .. })),
             }
             while let Some(decoding) = peer.poll_decoding() {
                 peer.handle_decoded(now, decoding.run());

@@ -1,5 +1,6 @@
 //! The contract of `explore`: what it does to workers, for how long, and in worlds that give it nothing to aim at.
 
+use std::assert_matches;
 use std::future::pending;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -45,7 +46,7 @@ fn exploration_that_hits_nothing_is_a_misuse() {
         world.host("brief", async |_| Ok::<_, BoxError>(()));
         let result = world.run(world.explore(duration));
         world.end();
-        assert!(matches!(result, Err(Failure::Misused(_))), "{result:?}");
+        assert_matches!(result, Err(Failure::Misused(_)));
     }
 }
 
@@ -55,7 +56,7 @@ fn endless_exploration_stops_at_the_time_limit() {
     world.process().spawn_worker(read_new_paths);
     let result = world.run(world.explore(Duration::MAX));
     world.end();
-    assert!(matches!(result, Err(Failure::TooSlow { .. })), "{result:?}");
+    assert_matches!(result, Err(Failure::TooSlow { .. }));
 }
 
 #[test]

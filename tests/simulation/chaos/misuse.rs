@@ -1,5 +1,6 @@
 //! No check passes in silence.
 
+use std::assert_matches;
 use std::future::pending;
 use std::panic::catch_unwind;
 use std::time::Duration;
@@ -19,7 +20,7 @@ fn run(config: WorldConfig, test: impl AsyncFnOnce(&World)) -> Result<(), Failur
 
 #[track_caller]
 fn assert_misused<T: std::fmt::Debug>(result: Result<T, Failure>, advice: &str) {
-    assert!(matches!(&result, Err(Failure::Misused(what)) if what.contains(advice)), "{result:?}");
+    assert_matches!(&result, Err(Failure::Misused(what)) if what.contains(advice));
 }
 
 fn plan(seed: u64, kinds: &[FaultKind]) -> Plan {

@@ -1,5 +1,6 @@
 //! The conversion of directories that 0.1.0 wrote.
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
@@ -149,7 +150,7 @@ fn full_disk_is_reported_and_left_as_it_was() {
     let old = fixture(LIBRARY);
     let disk = disk_with(&old);
     disk.limit(Some(old.values().map(|bytes| bytes.len() as u64).sum::<u64>() + 17_000));
-    assert!(matches!(open(&disk), Err(StorageError::Full { .. })));
+    assert_matches!(open(&disk), Err(StorageError::Full { .. }));
     assert!(files_of(&disk) == old);
     disk.limit(None);
     assert_eq!(open(&disk), open(&disk_with(&old)));
@@ -284,19 +285,19 @@ fn missing_file_is_reported_and_the_rest_can_be_used() {
         assert!(found.tip() == tip && found.disk_state != DiskState::Intact, "{missing:?}: {found:?}");
     }
     let only_snapshots = old.into_iter().filter(|(name, _)| name.starts_with("snapshot")).collect();
-    assert!(matches!(refusal(&only_snapshots), StorageError::LogMissing { .. }));
+    assert_matches!(refusal(&only_snapshots), StorageError::LogMissing { .. });
 }
 
 #[test]
 fn log_without_other_files_is_not_taken_for_an_empty_directory() {
     let only_log = fixture(LIBRARY).into_iter().filter(|(name, _)| name.starts_with("log-")).collect();
-    assert!(matches!(refusal(&only_log), StorageError::Damaged { .. }));
+    assert_matches!(refusal(&only_log), StorageError::Damaged { .. });
     assert!(open_tolerantly(&disk_with(&only_log)).recovered.tip() > Zxid::ZERO);
 }
 
 #[test]
 fn data_of_another_server_is_refused() {
-    assert!(matches!(refusal(&fixture("releases/e7dac91/ensemble/stale")), StorageError::WrongOwner { .. }));
+    assert_matches!(refusal(&fixture("releases/e7dac91/ensemble/stale")), StorageError::WrongOwner { .. });
 }
 
 #[test]
@@ -307,7 +308,7 @@ fn old_file_among_new_ones_is_not_called_damaged() {
     for name in [LAST_SEGMENT, "snapshot-0000000100000006"] {
         let mut files = files_of(&disk);
         files.insert(name.to_owned(), old.get(name).unwrap().clone());
-        assert!(matches!(refusal(&files), StorageError::MixedFormats { file } if file.ends_with(name)));
+        assert_matches!(refusal(&files), StorageError::MixedFormats { file } if file.ends_with(name));
     }
 }
 

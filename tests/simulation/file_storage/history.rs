@@ -1,5 +1,6 @@
 //! Tests of committed entries, of removed entries, and of logs and snapshots that do not belong together.
 
+use std::assert_matches;
 use std::sync::Arc;
 
 use super::support::*;
@@ -17,11 +18,11 @@ fn committed_entries_are_known_after_a_restart_and_cannot_be_removed() {
     let writes = disk.operations();
     storage.write(vec![LogOp::Committed(zxid(1, 3)), LogOp::Append(entries(1, 5..=6, 100))]).unwrap();
     assert_eq!(disk.operations() - writes, 2, "`Committed` must not cost an extra write or sync");
-    assert!(matches!(storage.write(vec![LogOp::TruncateAfter(zxid(1, 2))]), Err(StorageError::Refused(_))));
+    assert_matches!(storage.write(vec![LogOp::TruncateAfter(zxid(1, 2))]), Err(StorageError::Refused(_)));
     drop(storage);
     let (storage, found) = Driver::open(&disk);
     assert_eq!(found.committed, zxid(1, 3));
-    assert!(matches!(storage.write(vec![LogOp::TruncateAfter(zxid(1, 2))]), Err(StorageError::Refused(_))));
+    assert_matches!(storage.write(vec![LogOp::TruncateAfter(zxid(1, 2))]), Err(StorageError::Refused(_)));
     storage.write(vec![LogOp::TruncateAfter(zxid(1, 3)), LogOp::Committed(zxid(1, 3))]).unwrap();
     drop(storage);
     assert_eq!(Driver::open(&disk).1.committed, zxid(1, 3), "the commit point must survive a truncation");
@@ -108,18 +109,15 @@ fn a_log_that_is_older_than_the_snapshots_is_refused_and_nothing_is_removed() {
     let before = disk.files();
     let error = Driver::open_with(&disk, options()).err().unwrap();
     let expected = ("snapshot-0000000100000028".to_owned(), zxid(1, 5), zxid(1, 40));
-    assert!(
-        matches!(&error, StorageError::LogBehind { file, log_end, snapshot }
-        if (file.clone(), *log_end, *snapshot) == expected),
-        "{error}"
-    );
+    assert_matches!(&error, StorageError::LogBehind { file, log_end, snapshot }
+        if (file.clone(), *log_end, *snapshot) == expected);
     assert_eq!(disk.files(), before);
 
     // `Resynchronise` assumes that the other servers have all data, so this server may start from its newest snapshot.
     let resync = FileStorageOptions { recovery: RecoveryPolicy::Resynchronise, ..options() };
     let (storage, found) = Driver::open_with(&disk, resync).unwrap();
     assert_eq!((found.snapshot, found.tip()), (Some(zxid(1, 40)), zxid(1, 40)));
-    assert!(matches!(found.disk_state, DiskState::MaybeLost(_)));
+    assert_matches!(found.disk_state, DiskState::MaybeLost(_));
     assert_eq!(storage.read_snapshot(zxid(1, 40)).unwrap(), [40; 300]);
     storage.append(entries(1, 41..=41, 10)).unwrap();
 }
@@ -182,7 +180,7 @@ fn directory_that_only_waited_for_a_leader_can_be_formatted() {
     let disk = SimDisk::new();
     let waiting = FileStorageOptions { if_empty: IfEmpty::SyncBeforeVoting, ..options() };
     let (storage, found) = Driver::open_with(&disk, waiting.clone()).unwrap();
-    assert!(matches!(found.disk_state, DiskState::MaybeLost(_)));
+    assert_matches!(found.disk_state, DiskState::MaybeLost(_));
     drop(storage);
     FileStorage::format_on(Arc::new(disk.clone()), &options()).unwrap();
     assert_eq!(Driver::open(&disk).1.disk_state, DiskState::Intact);
@@ -192,7 +190,7 @@ fn directory_that_only_waited_for_a_leader_can_be_formatted() {
     storage.write(vec![LogOp::AcceptedEpoch(Epoch::new(1))]).unwrap();
     drop(storage);
     let formatted = FileStorage::format_on(Arc::new(promised), &options());
-    assert!(matches!(formatted, Err(StorageError::NotEmpty(_))), "an accepted epoch is never forgotten");
+    assert_matches!(formatted, Err(StorageError::NotEmpty(_)), "an accepted epoch is never forgotten");
 }
 
 #[test]

@@ -1,5 +1,6 @@
 //! Tests of a full disk, and of the space that the storage reserves for that case.
 
+use std::assert_matches;
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures::executor::block_on;
@@ -49,7 +50,7 @@ fn writes_fail_when_the_reserve_is_used_up() {
     let failed =
         (1..).find_map(|at| storage.append(entries(1, at..=at, 1_000)).err().map(|error| (at, error)));
     let (at, error) = failed.unwrap();
-    assert!(matches!(error, StorageError::Full { .. }), "{error}");
+    assert_matches!(error, StorageError::Full { .. });
     assert!(at > 12, "{at}");
 }
 

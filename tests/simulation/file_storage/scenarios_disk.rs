@@ -1,5 +1,7 @@
 //! Tests of disk failures: errors, full disks, bit rot and swapped disks.
 
+use std::assert_matches;
+
 use super::support::*;
 use quorate::storage::{FileStorage, FileStorageOptions, IfEmpty, RecoveryPolicy, StorageError};
 use quorate::types::{DiskState, Epoch, LeadershipId, LogEntry, LogOp, SeededRng, ServerId, Zxid};
@@ -13,14 +15,14 @@ fn scn_45_failed_sync_is_not_retried_and_unsynced_data_is_not_trusted() {
         storage.append(entries(1, 1..=3, 100)).unwrap();
         disk.fail_at(disk.operations() + 2, DiskFault::Error);
         let error = storage.append(entries(1, 4..=4, 100)).unwrap_err();
-        assert!(matches!(error, StorageError::Io { .. }), "{error}");
+        assert_matches!(error, StorageError::Io { .. });
         let operations = disk.operations();
         for error in [
             storage.append(entries(1, 4..=4, 100)).unwrap_err(),
             storage.read_log(Zxid::ZERO).unwrap_err(),
             storage.save(zxid(1, 3), b"state").unwrap_err(),
         ] {
-            assert!(matches!(error, StorageError::Poisoned(_)), "{error}");
+            assert_matches!(error, StorageError::Poisoned(_));
         }
         assert_eq!(disk.operations(), operations, "nothing is written after a failure");
         drop(storage);
@@ -49,7 +51,7 @@ fn scn_47_full_disk_stops_the_storage_until_space_is_free() {
                 Err(error) => break error,
             }
         };
-        assert!(matches!(error, StorageError::Full { .. }), "{error}");
+        assert_matches!(error, StorageError::Full { .. });
         drop(storage);
         disk.kill();
         disk.limit(None);
@@ -69,7 +71,7 @@ fn scn_47_log_keeps_working_when_a_snapshot_does_not_fit() {
     storage.append(entries(1, 1..=3, 100)).unwrap();
     disk.limit(Some(40_000));
     let error = storage.save(zxid(1, 3), &[1; 300_000]).unwrap_err();
-    assert!(matches!(error, StorageError::Full { .. }), "{error}");
+    assert_matches!(error, StorageError::Full { .. });
     storage.append(entries(1, 4..=4, 100)).unwrap();
     storage.save(zxid(1, 3), &[1; 3000]).unwrap();
     drop(storage);
@@ -129,7 +131,7 @@ fn scn_49_purge_counts_only_intact_snapshots() {
         entries(1, 11..=30, 400),
         "the log after the older snapshot is kept"
     );
-    assert!(matches!(storage.read_snapshot(zxid(1, 5)), Err(StorageError::NotFound(_))));
+    assert_matches!(storage.read_snapshot(zxid(1, 5)), Err(StorageError::NotFound(_)));
 }
 
 #[test]
@@ -176,19 +178,16 @@ fn scn_51_damage_in_the_middle_is_reported_and_truncated_only_if_allowed() {
             FileStorageOptions { recovery: RecoveryPolicy::Resynchronise, ..options() },
         )
         .unwrap();
-        assert!(
-            matches!(&found.disk_state, DiskState::MaybeLost(why) if why.contains(file)),
-            "{:?}",
-            found.disk_state
-        );
+        assert_matches!(&found.disk_state, DiskState::MaybeLost(why) if why.contains(file));
         let sound = found.log.len() as u32;
         assert_eq!(found.log, entries(1, 1..=sound, 500));
         assert!(sound < 12);
         storage.append(entries(1, sound + 1..=12, 500)).unwrap();
         drop(storage);
         let (storage, found) = Driver::open(&disk);
-        assert!(
-            matches!(found.disk_state, DiskState::MaybeLost(_)),
+        assert_matches!(
+            found.disk_state,
+            DiskState::MaybeLost(_),
             "the state must stay `MaybeLost` until a current epoch is written"
         );
         storage.write(vec![LogOp::CurrentEpoch(Epoch::new(0))]).unwrap();
@@ -258,8 +257,9 @@ fn scn_51_zeros_in_a_payload_are_not_taken_for_a_torn_write() {
         drop(storage);
         assert!(disk.flip_bit("log-0000000000000001", 700, 2));
         let (_, found) = Driver::open(&disk);
-        assert!(
-            matches!(found.disk_state, DiskState::MaybeLost(_)),
+        assert_matches!(
+            found.disk_state,
+            DiskState::MaybeLost(_),
             "an acknowledged entry was dropped as torn"
         );
     }
@@ -273,7 +273,7 @@ fn scn_51_lost_sector_before_a_later_write_is_reported_as_damage() {
     storage.append(entries(1, 3..=3, 100)).unwrap();
     drop(storage);
     disk.overwrite("log-0000000000000001", 1024, &[0; 512]);
-    assert!(matches!(Driver::open_with(&disk, options()), Err(StorageError::Damaged { .. })));
+    assert_matches!(Driver::open_with(&disk, options()), Err(StorageError::Damaged { .. }));
 }
 
 #[test]
@@ -285,7 +285,7 @@ fn misplaced_records_are_rejected() {
     let found = Driver::open_with(&disk, options());
     match found {
         Err(StorageError::Damaged { .. }) => {}
-        Ok((_, found)) => assert!(matches!(found.disk_state, DiskState::MaybeLost(_)), "{found:?}"),
+        Ok((_, found)) => assert_matches!(found.disk_state, DiskState::MaybeLost(_), "{found:?}"),
         Err(error) => panic!("{error}"),
     }
 }
@@ -300,7 +300,7 @@ fn log_that_became_shorter_is_refused() {
     // Simulate a disk that confirmed a sync without writing the data: the last record contains only zeros.
     disk.overwrite("log-0000000000000001", 512 + 2 * 144, &[0; 144]);
     let error = Driver::open_with(&disk, options()).err().unwrap();
-    assert!(matches!(&error, StorageError::Damaged { what, .. } if what.contains("1.3")), "{error}");
+    assert_matches!(&error, StorageError::Damaged { what, .. } if what.contains("1.3"));
 }
 
 #[test]
@@ -361,7 +361,7 @@ fn scn_67_a_directory_of_another_server_is_refused_untouched() {
     for (disk, server) in [(&one, 1), (&two, 2)] {
         let before: Vec<_> = disk.files().iter().map(|name| disk.contents(name)).collect();
         let error = Driver::open_with(disk, options_of(server)).err().unwrap();
-        assert!(matches!(&error, StorageError::WrongOwner { .. }), "{error}");
+        assert_matches!(&error, StorageError::WrongOwner { .. });
         assert!(error.to_string().contains(&format!("belongs to server {} of", 3 - server)), "{error}");
         let after: Vec<_> = disk.files().iter().map(|name| disk.contents(name)).collect();
         assert_eq!(before, after);
@@ -381,7 +381,7 @@ fn log_of_another_server_is_kept_even_if_its_control_file_is_missing() {
         let other = FileStorageOptions { server: ServerId::new(2), if_empty, ..options() };
         let error = Driver::open_with(&disk, other).err();
         assert!(contents() == before, "the directory was changed");
-        assert!(matches!(error, Some(StorageError::WrongOwner { .. })), "{error:?}");
+        assert_matches!(error, Some(StorageError::WrongOwner { .. }));
     }
 }
 
@@ -392,7 +392,7 @@ fn scn_67_a_segment_of_another_server_is_refused() {
     let (storage, _) = Driver::open_with(&theirs, other).unwrap();
     storage.append(entries(1, 1..=12, 500)).unwrap();
     mine.put_file("log-0000000000000002", &theirs.contents("log-0000000000000002").unwrap());
-    assert!(matches!(Driver::open_with(&mine, options()), Err(StorageError::WrongOwner { .. })));
+    assert_matches!(Driver::open_with(&mine, options()), Err(StorageError::WrongOwner { .. }));
 }
 
 #[test]
@@ -400,7 +400,7 @@ fn a_directory_is_opened_once_at_a_time() {
     let dir = tempfile::tempdir().unwrap();
     let first = FileStorage::open(dir.path(), options()).unwrap();
     let error = FileStorage::open(dir.path(), options()).err().unwrap();
-    assert!(matches!(error, StorageError::Locked(_)), "{error}");
+    assert_matches!(error, StorageError::Locked(_));
     assert!(error.to_string().contains("in use by another server"), "{error}");
     drop(first);
     drop(FileStorage::open(dir.path(), options()).unwrap());
@@ -415,7 +415,7 @@ fn damaged_snapshot_is_not_found_and_can_be_saved_again() {
     assert_eq!(storage.read_snapshot(zxid(1, 2)).unwrap(), b"state");
     disk.flip_bit("snapshot-0000000100000002", 37, 0);
     for _ in 0..2 {
-        assert!(matches!(storage.read_snapshot(zxid(1, 2)), Err(StorageError::NotFound(_))));
+        assert_matches!(storage.read_snapshot(zxid(1, 2)), Err(StorageError::NotFound(_)));
     }
     storage.append(entries(1, 4..=4, 40)).unwrap();
     storage.save(zxid(1, 2), b"state").unwrap();
@@ -426,13 +426,13 @@ fn damaged_snapshot_is_not_found_and_can_be_saved_again() {
 fn missing_control_file_is_reported_as_damage() {
     let disk = two_segments();
     disk.lose_file("control");
-    assert!(matches!(Driver::open_with(&disk, options()), Err(StorageError::Damaged { .. })));
+    assert_matches!(Driver::open_with(&disk, options()), Err(StorageError::Damaged { .. }));
     let (_, found) =
         Driver::open_with(&disk, FileStorageOptions { recovery: RecoveryPolicy::Resynchronise, ..options() })
             .unwrap();
     assert_eq!(found.log, entries(1, 1..=12, 500));
     assert_eq!(found.accepted_epoch, Epoch::new(1), "an epoch is accepted before its entries are stored");
-    assert!(matches!(found.disk_state, DiskState::MaybeLost(_)));
+    assert_matches!(found.disk_state, DiskState::MaybeLost(_));
 }
 
 /// Returns a store with twelve entries in two segments.

@@ -1,5 +1,6 @@
 //! Regression tests based on synchronisation and restart bugs of other systems.
 
+use std::assert_matches;
 use std::sync::Arc;
 
 use futures::executor::block_on;
@@ -52,10 +53,7 @@ fn scn_15_lost_snapshot_never_leaves_a_gap_before_the_log() {
     let disk = after_a_reset();
     disk.lose_file("snapshot-0000000400000009");
     let error = Driver::open_with(&disk, options()).err().unwrap();
-    assert!(
-        matches!(&error, StorageError::Damaged { what, .. } if what.contains("no intact snapshot")),
-        "{error}"
-    );
+    assert_matches!(&error, StorageError::Damaged { what, .. } if what.contains("no intact snapshot"));
 }
 
 #[test]
@@ -68,17 +66,18 @@ fn scn_16_log_without_its_snapshot_is_refused_or_discarded() {
             _ => assert!(disk.flip_bit("snapshot-0000000400000009", 500, 3)),
         }
         let before = disk.files();
-        assert!(matches!(Driver::open_with(&disk, options()), Err(StorageError::Damaged { .. })), "{harm}");
+        assert_matches!(Driver::open_with(&disk, options()), Err(StorageError::Damaged { .. }), "{harm}");
         assert_eq!(disk.files(), before, "{harm}: a failed recovery must not change the files");
 
         let (storage, found) = Driver::open_with(&disk, resynchronising()).unwrap();
         assert_eq!((found.tip(), found.log_start), (Zxid::ZERO, Zxid::ZERO), "{harm}");
-        assert!(matches!(found.disk_state, DiskState::MaybeLost(_)), "{harm}");
+        assert_matches!(found.disk_state, DiskState::MaybeLost(_), "{harm}");
         assert!(found.accepted_epoch >= Epoch::new(6), "{harm}: the accepted epoch is not forgotten");
         drop(storage);
         let (storage, found) = Driver::open(&disk);
-        assert!(
-            matches!(found.disk_state, DiskState::MaybeLost(_)),
+        assert_matches!(
+            found.disk_state,
+            DiskState::MaybeLost(_),
             "{harm}: the state must still be `MaybeLost` after a restart"
         );
         storage.append(entries(1, 1..=2, 50)).unwrap();
@@ -98,12 +97,13 @@ fn scn_16_server_with_an_empty_directory_waits_for_a_leader() {
     let disk = SimDisk::new();
     let awaiting = || FileStorageOptions { if_empty: IfEmpty::SyncBeforeVoting, ..options() };
     let (storage, found) = Driver::open_with(&disk, awaiting()).unwrap();
-    assert!(matches!(found.disk_state, DiskState::MaybeLost(_)));
+    assert_matches!(found.disk_state, DiskState::MaybeLost(_));
     storage.write(vec![LogOp::AcceptedEpoch(Epoch::new(4)), LogOp::Append(entries(4, 1..=1, 9))]).unwrap();
     drop(storage);
     let (storage, found) = Driver::open_with(&disk, awaiting()).unwrap();
-    assert!(
-        matches!(found.disk_state, DiskState::MaybeLost(_)),
+    assert_matches!(
+        found.disk_state,
+        DiskState::MaybeLost(_),
         "the state must stay `MaybeLost` until a current epoch is written"
     );
     storage.write(vec![LogOp::CurrentEpoch(Epoch::new(4))]).unwrap();
@@ -118,7 +118,7 @@ fn scn_16_server_that_lost_its_disk_does_not_start_as_a_new_one() {
         block_on(storage.recover())
     };
     let disk = SimDisk::new();
-    assert!(matches!(open(&disk), Err(StorageError::Unformatted(_))), "an unformatted disk must be refused");
+    assert_matches!(open(&disk), Err(StorageError::Unformatted(_)), "an unformatted disk must be refused");
     assert_eq!(disk.files().iter().filter(|name| *name != "lock").count(), 0, "no file may be created");
     FileStorage::format_on(Arc::new(disk.clone()), &options()).unwrap();
     assert_eq!(open(&disk).unwrap().disk_state, DiskState::Intact);
@@ -126,10 +126,10 @@ fn scn_16_server_that_lost_its_disk_does_not_start_as_a_new_one() {
     storage.append(entries(1, 1..=3, 20)).unwrap();
     drop(storage);
     let again = FileStorage::format_on(Arc::new(disk.clone()), &options());
-    assert!(matches!(again, Err(StorageError::NotEmpty(_))), "{again:?}");
+    assert_matches!(again, Err(StorageError::NotEmpty(_)));
     assert_eq!(open(&disk).unwrap().log, entries(1, 1..=3, 20), "the refused format must keep the log");
 
-    assert!(matches!(open(&SimDisk::new()), Err(StorageError::Unformatted(_))), "a new disk must be refused");
+    assert_matches!(open(&SimDisk::new()), Err(StorageError::Unformatted(_)), "a new disk must be refused");
 }
 
 #[test]
@@ -269,10 +269,10 @@ fn scn_26_truncated_entries_that_reappear_are_detected() {
     assert!(!disk.files().contains(&last.0), "the later segments were removed");
     disk.put_file(&last.0, &last.1);
     let error = Driver::open_with(&disk, options()).err().unwrap();
-    assert!(matches!(error, StorageError::Damaged { .. }), "{error}");
+    assert_matches!(error, StorageError::Damaged { .. });
     let (_, found) = Driver::open_with(&disk, resynchronising()).unwrap();
     assert_eq!(found.log, [entries(1, 1..=3, 500), entries(2, 1..=2, 500)].concat());
-    assert!(matches!(found.disk_state, DiskState::MaybeLost(_)));
+    assert_matches!(found.disk_state, DiskState::MaybeLost(_));
 }
 
 #[test]

@@ -47,6 +47,7 @@ pub(super) fn format_if_empty(
 }
 
 /// A storage on a simulated disk, without threads or a runtime.
+#[derive(Debug)]
 pub(super) struct Driver(pub(super) FileStorage);
 
 impl Driver {

@@ -1,3 +1,4 @@
+use std::assert_matches;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Barrier};
 use std::{io, thread};
@@ -102,8 +103,8 @@ fn failed_background_purge_poisons_the_storage() {
     drop(block_on(storage.free_space()));
     let bytes = Bytes::from_static(b"state");
     let chunk = SnapshotChunk { zxid: zxid(1, 30), offset: 0, bytes, last: true };
-    assert!(matches!(block_on(storage.save_snapshot(chunk)), Err(StorageError::Poisoned(_))));
-    assert!(matches!(write(LogOp::AcceptedEpoch(Epoch::new(9))), Err(StorageError::Poisoned(_))));
+    assert_matches!(block_on(storage.save_snapshot(chunk)), Err(StorageError::Poisoned(_)));
+    assert_matches!(write(LogOp::AcceptedEpoch(Epoch::new(9))), Err(StorageError::Poisoned(_)));
 }
 
 /// A disk that can hang. After `hangs` is set, the next sync waits at the barrier twice: first to show that it hangs,
@@ -326,7 +327,7 @@ fn dropping_the_storage_does_not_wait_for_a_disk_that_hangs() {
     drop(write);
     drop(storage);
     let locked = FileStorage::open_on(Arc::new(hanging.clone()), options());
-    assert!(matches!(locked, Err(StorageError::Locked(_))), "a hung write must keep the directory locked");
+    assert_matches!(locked, Err(StorageError::Locked(_)), "a hung write must keep the directory locked");
     hanging.barrier.wait();
 }
 

@@ -1,5 +1,7 @@
 //! The segments before the newest snapshot, which a recovery does not read.
 
+use std::assert_matches;
+
 use super::support::*;
 use futures::executor::block_on;
 use quorate::storage::fs::FileSystem as _;
@@ -50,9 +52,9 @@ fn damage_before_the_snapshot_only_shortens_the_log() {
         assert_eq!(found, whole);
         if !is_read_first {
             storage.write(Vec::new()).unwrap();
-            assert!(matches!(storage.read_log(zxid(1, 11)), Err(StorageError::NotFound(_))));
+            assert_matches!(storage.read_log(zxid(1, 11)), Err(StorageError::NotFound(_)));
         }
-        assert!(matches!(storage.read_log(Zxid::ZERO), Err(StorageError::NotFound(_))));
+        assert_matches!(storage.read_log(Zxid::ZERO), Err(StorageError::NotFound(_)));
         assert_eq!(storage.read_log(zxid(1, 12)).unwrap(), log[12..]);
         match is_read_first {
             true => storage.write(vec![LogOp::PurgeUpTo(zxid(2, 35))]).unwrap(),
@@ -74,7 +76,7 @@ fn read_has_no_gap_where_the_end_of_an_epoch_is_missing() {
     for len in (700..2_000).rev().step_by(20) {
         disk.open(name).unwrap().set_len(len).unwrap();
         let (storage, _) = Driver::open(&disk);
-        assert!(matches!(storage.read_log(Zxid::ZERO), Err(StorageError::NotFound(_))), "{len} bytes");
+        assert_matches!(storage.read_log(Zxid::ZERO), Err(StorageError::NotFound(_)), "{len} bytes");
         assert_eq!(storage.read_log(zxid(1, 12)).unwrap(), log[12..]);
     }
 }
@@ -85,7 +87,7 @@ fn damage_stops_a_start_that_needs_the_old_entries() {
     damage(&disk);
     let snapshot = disk.files().into_iter().find(|name| name.starts_with("snapshot-")).unwrap();
     assert!(disk.flip_bit(&snapshot, 60, 0));
-    assert!(matches!(Driver::open_with(&disk, options()), Err(StorageError::Damaged { .. })));
+    assert_matches!(Driver::open_with(&disk, options()), Err(StorageError::Damaged { .. }));
 }
 
 #[test]

@@ -1,5 +1,7 @@
 //! A remote worker whose responses queue up at the server, because its link is slower than its reads.
 
+use std::assert_matches;
+
 use futures::future::{join, join_all, select};
 use futures::{FutureExt as _, StreamExt as _, stream};
 use quorate::Client;
@@ -75,7 +77,7 @@ fn event_that_heartbeats_have_bypassed_is_reported_after_a_reconnect() {
             let mut watch = client.watch("/flag").await?;
             let (item, ()) =
                 join(tokio::time::timeout(seconds(30), watch.next()), read_much(&client, 64)).await;
-            assert!(matches!(item, Ok(Some(WatchItem::Event(_)))), "{item:?}");
+            assert_matches!(item, Ok(Some(WatchItem::Event(_))));
             Ok::<_, BoxError>(())
         });
         world.sleep(seconds(1)).await;

@@ -1,5 +1,7 @@
 //! What orchestrators do to replicas: rollouts, scaling and kills. They know only readiness and SIGTERM.
 
+use std::assert_matches;
+
 use futures::future::join_all;
 use quorate::ServerBuilder;
 use quorate::peer::EnsembleProblem;
@@ -223,15 +225,16 @@ fn number_of_voters_follows_the_settings_and_a_difference_is_a_problem() {
         first.client().await.put("/a", "x").await.unwrap();
         let others = [1, 2].map(|number| pod(&world, number, |builder| builder.voters(3)));
         world.sleep(seconds(45)).await;
-        assert!(matches!(problems(&others[0]).await[..], [EnsembleProblem::VotersDiffer { voters: 1, .. }]));
+        assert_matches!(problems(&others[0]).await[..], [EnsembleProblem::VotersDiffer { voters: 1, .. }]);
         assert_eq!(others[0].voters().await, [1]);
 
         first.stop().await;
         world.sleep(seconds(45)).await;
         assert_eq!(others[0].voters().await, [2, 3]);
         let found = problems(&others[0]).await;
-        assert!(
-            matches!(found[..], [EnsembleProblem::TooFewReplicas { voters: 3, present: 2, .. }]),
+        assert_matches!(
+            found[..],
+            [EnsembleProblem::TooFewReplicas { voters: 3, present: 2, .. }],
             "{found:?}"
         );
 

@@ -1,5 +1,6 @@
 //! Remote workers that reach their servers through names and load balancers, while servers or the name service fail.
 
+use std::assert_matches;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io;
 use std::net::SocketAddr;
@@ -460,7 +461,7 @@ fn wrong_secret_is_reported_within_seconds_also_when_dials_overlap() {
             let builder = Client::builder("app:7100").secret(worker_secret([8; 32]).unwrap());
             let connect = async { timeout(seconds(5), builder).await };
             let error = on_host(&world, connect).await.unwrap().unwrap_err();
-            assert!(matches!(error, ConnectError::OtherSecret { .. }), "{error}");
+            assert_matches!(error, ConnectError::OtherSecret { .. });
         });
     }
 }

@@ -1,5 +1,6 @@
 //! The world's clients and workers, with servers that run on hosts.
 
+use std::assert_matches;
 use std::future::pending;
 use std::time::Duration;
 
@@ -78,6 +79,6 @@ fn client_does_not_choose_between_two_ensembles() {
     start_replicas(&world, "other");
     world.run_for(Duration::from_secs(3)).unwrap();
     let failure = world.run(async { world.client().connected().await }).unwrap_err();
-    assert!(matches!(&failure, Failure::Misused(what) if what.contains("several ensembles")), "{failure}");
+    assert_matches!(&failure, Failure::Misused(what) if what.contains("several ensembles"));
     world.end();
 }

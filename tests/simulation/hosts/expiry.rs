@@ -1,5 +1,6 @@
 //! What a process keeps when its sessions expire.
 
+use std::assert_matches;
 use std::future::pending;
 use std::sync::Arc;
 use std::time::Duration;
@@ -112,7 +113,7 @@ fn worker_gets_a_session_although_it_is_paused_while_it_connects() {
             worker.pause();
             world.sleep(seconds(15)).await;
             worker.resume();
-            assert!(matches!(world.timeout(seconds(5), first_write).await, Some(Ok(_))));
+            assert_matches!(world.timeout(seconds(5), first_write).await, Some(Ok(_)));
         });
     }
 }

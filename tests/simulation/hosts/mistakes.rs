@@ -1,5 +1,7 @@
 //! Replicas with wrong settings or directories get an error that names the cause, and change nothing.
 
+use std::assert_matches;
+
 use futures::TryStreamExt as _;
 use quorate::node::EmbedError;
 use quorate::storage::StorageError;
@@ -35,7 +37,7 @@ fn seeds_of_two_ensembles() {
         let client = settled(&world, &replicas).await;
         let new = Replica::with(&world, "app-1.app", |builder| builder.seeds(["app:7100", "other:7100"]));
         let error = assert_unchanged(&world, &client, new.error()).await;
-        assert!(matches!(error, StartError::Replica(ReplicaError::TwoEnsembles { .. })), "{error}");
+        assert_matches!(error, StartError::Replica(ReplicaError::TwoEnsembles { .. }));
         assert!(new.files().is_empty());
     });
 }
@@ -47,10 +49,7 @@ fn founders_that_disagree_about_the_voters() {
         world.sleep(seconds(1)).await;
         let other = Replica::with(&world, "app-1.app", |builder| builder.voters(2));
         let error = other.error().await;
-        assert!(
-            matches!(error, StartError::Replica(ReplicaError::VotersDiffer { own: 2, other: 3, .. })),
-            "{error}"
-        );
+        assert_matches!(error, StartError::Replica(ReplicaError::VotersDiffer { own: 2, other: 3, .. }));
         assert!(other.files().is_empty());
     });
 }
@@ -62,7 +61,7 @@ fn two_processes_with_one_address() {
         let client = settled(&world, &replicas).await;
         let twin = Replica::with(&world, "app-3.app", |builder| builder.address("198.18.0.2:7100"));
         let error = assert_unchanged(&world, &client, twin.error()).await;
-        assert!(matches!(error, StartError::Replica(ReplicaError::AddressInUse(_))), "{error}");
+        assert_matches!(error, StartError::Replica(ReplicaError::AddressInUse(_)));
         assert!(twin.files().is_empty());
     });
 }
@@ -83,7 +82,7 @@ fn copied_directory_while_both_run() {
         let client = settled(&world, &replicas).await;
         let error =
             assert_unchanged(&world, &client, async { copy_of(&world, &replicas[1]).error().await }).await;
-        assert!(matches!(error, StartError::Replica(ReplicaError::Copied(_))), "{error}");
+        assert_matches!(error, StartError::Replica(ReplicaError::Copied(_)));
     });
 }
 
@@ -97,7 +96,7 @@ fn copy_that_starts_behind_a_partition_stops_when_that_ends() {
         copy.id().await;
         copy.host.rejoin();
         let reason = copy.take(|server| async move { (None, server.stopped().await) }).await;
-        assert!(matches!(reason, quorate::StopReason::Replica(ReplicaError::Copied(_))), "{reason}");
+        assert_matches!(reason, quorate::StopReason::Replica(ReplicaError::Copied(_)));
         client.put("/a", "y").await.unwrap();
         assert_eq!(replicas[1].client().await.get("/a").linearizable().await.unwrap().bytes(), "y");
     });
@@ -109,14 +108,14 @@ fn full_or_unwritable_directory() {
         let (full, unwritable) = (Replica::start(&world, 0), Replica::start(&world, 1));
         full.host.disk("data").limit(Some(0));
         unwritable.host.disk("data").fail_next(&[quorate_sim::disk::OperationKind::Write], DiskFault::Error);
-        assert!(matches!(
+        assert_matches!(
             full.error().await,
             StartError::Embed(EmbedError::Storage(StorageError::Full { .. }))
-        ));
-        assert!(matches!(
+        );
+        assert_matches!(
             unwritable.error().await,
             StartError::Embed(EmbedError::Storage(StorageError::Io { .. }))
-        ));
+        );
         assert!(full.files().is_empty() && unwritable.files().is_empty());
     });
 }
@@ -166,7 +165,7 @@ fn replica_whose_seeds_omit_the_data_founds_a_second_ensemble_unless_that_is_for
         world.end();
         ran
     };
-    assert!(matches!(run(true, false), Err(Failure::Violated { invariant: "OneEnsemble", .. })));
+    assert_matches!(run(true, false), Err(Failure::Violated { invariant: "OneEnsemble", .. }));
     assert_eq!([run(false, false), run(true, true)], [Ok(()), Ok(())]);
 }
 

@@ -1,5 +1,6 @@
 //! Several ensembles with one secret, on one network.
 
+use std::assert_matches;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -103,7 +104,7 @@ fn two_ensembles_both_report_a_problem_once_the_seeds_of_one_lead_to_the_other()
         world.sleep(seconds(12)).await;
         for replica in [blue, green] {
             let problems = replica.node().await.problems().await.unwrap();
-            assert!(matches!(problems[..], [EnsembleProblem::SecondEnsemble { .. }]), "{problems:?}");
+            assert_matches!(problems[..], [EnsembleProblem::SecondEnsemble { .. }], "{problems:?}");
         }
     });
 }
@@ -141,14 +142,14 @@ fn copy_with_another_name_and_other_seeds_does_not_replace_its_original() {
         world.sleep(seconds(20)).await;
         assert!(!copy.host.is_running());
         let error = copy.error().await;
-        assert!(matches!(error, StartError::Replica(ReplicaError::TwoEnsembles { .. })), "{error}");
+        assert_matches!(error, StartError::Replica(ReplicaError::TwoEnsembles { .. }));
 
         // This time, the original returns while the copy waits.
         copy.host.restart();
         world.sleep(seconds(4)).await;
         original.host.restart();
         let error = copy.error().await;
-        assert!(matches!(error, StartError::Replica(ReplicaError::Copied(_))), "{error}");
+        assert_matches!(error, StartError::Replica(ReplicaError::Copied(_)));
         original.ready(&world).await;
     });
 }

@@ -1,5 +1,7 @@
 //! The checks of servers on hosts, and the random worlds of replicas.
 
+use std::assert_matches;
+
 use quorate_sim::{Failure, Swarm, World, WorldConfig};
 
 use super::support::Replica;
@@ -37,5 +39,5 @@ fn server_on_a_host_that_forgets_a_committed_write_is_found() {
         replica.client().await.connected().await.unwrap();
     });
     world.end();
-    assert!(matches!(&ran, Err(Failure::Violated { what, .. }) if what.contains("committed")), "{ran:?}");
+    assert_matches!(&ran, Err(Failure::Violated { what, .. }) if what.contains("committed"));
 }

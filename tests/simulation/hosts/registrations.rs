@@ -1,5 +1,6 @@
 //! A registration in the session of a service.
 
+use std::assert_matches;
 use std::future::{pending, ready};
 
 use futures::FutureExt as _;
@@ -90,7 +91,7 @@ fn newer_registration_replaces_an_older_one_in_the_same_session() {
         old.registered().await.unwrap();
         world.spawn(new_driver);
         new.registered().await.unwrap();
-        assert!(matches!(old_driver.await.unwrap(), Err(RecipeError::Taken(_))));
+        assert_matches!(old_driver.await.unwrap(), Err(RecipeError::Taken(_)));
         assert_eq!(registered_data(&client).await.as_deref(), Some("new"));
     });
 }
@@ -116,7 +117,7 @@ fn registration_waits_for_each_session_until_the_service_has_ended() {
         app.shutdown.cancel();
         let has_exited = world.timeout(seconds(2), app.host.exited()).await.is_some();
         assert!(has_exited, "the drain waits for the registration's client");
-        assert!(matches!(ended.await, Err(RecipeError::NoClient(_))));
+        assert_matches!(ended.await, Err(RecipeError::NoClient(_)));
     });
 }
 

@@ -1,5 +1,7 @@
 //! The life of an ensemble of identical replicas.
 
+use std::assert_matches;
+
 use futures::future::join_all;
 use quorate::peer::MemberChange;
 use quorate::{ReplicaError, Server, ServerId, StartError, StopReason};
@@ -133,7 +135,7 @@ fn replica_that_an_operator_removed_stops_and_stays_out() {
             StopReason::Replica(removed.clone())
         );
         d.host.restart();
-        assert!(matches!(d.error().await, StartError::Replica(error) if error == removed));
+        assert_matches!(d.error().await, StartError::Replica(error) if error == removed);
     });
 }
 

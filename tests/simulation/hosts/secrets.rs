@@ -1,5 +1,6 @@
 //! Workers and tools at the port of the replicas, and a change of the secret.
 
+use std::assert_matches;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
@@ -76,10 +77,10 @@ fn client_without_the_secret_gets_a_clear_error() {
         let _hosts = three(&world, &Arc::default()).await;
         on_host(&world, || async {
             let wrong = Client::builder("app:7100").secret(worker_secret(NEW)?).await;
-            assert!(matches!(wrong, Err(ConnectError::OtherSecret { .. })), "{wrong:?}");
+            assert_matches!(wrong, Err(ConnectError::OtherSecret { .. }));
             assert!(Client::connect("app:7100").await.unwrap_err().to_string().contains("or a secret"));
             let short = Client::builder("app:7100").secret("short").await;
-            assert!(matches!(short, Err(ConnectError::InvalidSecret(_))), "{short:?}");
+            assert_matches!(short, Err(ConnectError::InvalidSecret(_)));
             Ok(())
         })
         .await;
@@ -128,7 +129,7 @@ fn secret_changes_in_three_rollouts_and_no_write_fails() {
         }
         on_host(&world, || async {
             let old = Client::builder("app:7100").secret(worker_secret(OLD)?).await;
-            assert!(matches!(old, Err(ConnectError::OtherSecret { .. })), "{old:?}");
+            assert_matches!(old, Err(ConnectError::OtherSecret { .. }));
             Ok(())
         })
         .await;

@@ -1,5 +1,6 @@
 //! A service whose host fails, hangs, is busy or runs out of disk. None of that may end the quorum.
 
+use std::assert_matches;
 use std::collections::BTreeSet;
 use std::future::pending;
 use std::ops::Range;
@@ -216,7 +217,7 @@ fn shutdown_serves_for_its_pause_and_waits_for_requests_up_to_its_limit() {
         world.sleep(seconds(3)).await;
         shard.write(|multi| multi.put("/a", "")).await.unwrap();
         drop(shard);
-        assert!(matches!(service.current().unwrap().route_within([key], seconds(1)).await, Route::There(_)));
+        assert_matches!(service.current().unwrap().route_within([key], seconds(1)).await, Route::There(_));
         world.sleep(seconds(7)).await;
         client.put("/a", "").await.unwrap();
         world.sleep(seconds(3)).await;
@@ -301,7 +302,7 @@ fn full_disks_are_a_problem_and_the_shards_wait_for_space() {
         apps[0].sigterm.notify_one();
         world.sleep(seconds(12)).await;
         assert!(!apps[0].host.is_running());
-        assert!(matches!(apps[1].problems().await[..], [EnsembleProblem::DiskFull { .. }]));
+        assert_matches!(apps[1].problems().await[..], [EnsembleProblem::DiskFull { .. }]);
         for app in apps.iter() {
             app.host.disk("data").limit(None);
         }

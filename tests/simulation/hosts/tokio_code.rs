@@ -1,5 +1,6 @@
 //! Ordinary tokio code on a host.
 
+use std::assert_matches;
 use std::future::pending;
 use std::sync::Arc;
 use std::time::Duration;
@@ -48,14 +49,12 @@ fn timers_follow_virtual_time_and_wait_while_the_host_is_paused() {
 
 #[test]
 fn errors_panics_and_threads_fail_the_world() {
-    assert!(
-        matches!(failure(|| async { Err("no".to_owned()) }), Failure::HostFailed { error, .. } if error == "no")
-    );
+    assert_matches!(failure(|| async { Err("no".to_owned()) }), Failure::HostFailed { error, .. } if error == "no");
     let panics = || async {
         tokio::spawn(async { panic!("nobody awaits this task") });
         pending().await
     };
-    assert!(matches!(failure(panics), Failure::Panicked { what, .. } if what.contains("nobody awaits")));
+    assert_matches!(failure(panics), Failure::Panicked { what, .. } if what.contains("nobody awaits"));
     let has_thread = || async {
         // On a busy machine, the world could end before the thread has started.
         let (started, has_started) = std::sync::mpsc::channel();
@@ -74,7 +73,7 @@ fn panic_of_a_task_is_reported_instead_of_the_error_of_its_worker() {
     });
     let failure = world.run_for(seconds(5)).unwrap_err();
     world.end();
-    assert!(matches!(&failure, Failure::Panicked { what, .. } if what.contains("two invoices")), "{failure}");
+    assert_matches!(&failure, Failure::Panicked { what, .. } if what.contains("two invoices"));
 }
 
 #[test]

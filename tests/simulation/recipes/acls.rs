@@ -1,5 +1,6 @@
 //! Recipes and ACLs.
 
+use std::assert_matches;
 use std::future::ready;
 use std::time::Duration;
 
@@ -96,10 +97,7 @@ fn config_gets_a_value_that_was_set_while_it_was_unreadable() {
         }
         owner.set_acl("/config", Acl::creator_only()).await.unwrap();
         let ended = world.timeout(SECOND, changes.next()).await.unwrap().unwrap();
-        assert!(
-            matches!(&ended, Err(RecipeError::Client(error)) if error.is(ErrorCode::NoAuth)),
-            "{ended:?}"
-        );
+        assert_matches!(&ended, Err(RecipeError::Client(error)) if error.is(ErrorCode::NoAuth));
     });
 }
 
@@ -146,13 +144,13 @@ fn only_watches_that_may_have_missed_events_report_a_gap() {
             (reader.watch("/a").await.unwrap(), reader.watch("/b").await.unwrap());
         owner.set_acl("/a", Acl::creator_only()).await.unwrap();
         world.sleep(SECOND / 2).await;
-        assert!(matches!(of_reader.next().now_or_never(), Some(Some(WatchItem::Lost { .. }))));
+        assert_matches!(of_reader.next().now_or_never(), Some(Some(WatchItem::Lost { .. })));
         // A reader without permission does not even learn that the node changes.
         owner.set_acl("/a", Acl::creator_only()).await.unwrap();
         owner.set("/a", "secret").await.unwrap();
         world.sleep(SECOND / 2).await;
         assert_eq!((of_reader.next().now_or_never(), elsewhere.next().now_or_never()), (None, None));
-        assert!(matches!(of_owner.next().await, Some(WatchItem::Event(_))));
+        assert_matches!(of_owner.next().await, Some(WatchItem::Event(_)));
         assert_eq!(states.next().now_or_never(), None);
     });
 }
@@ -181,7 +179,7 @@ fn contender_gets_its_turn_although_it_could_not_read_the_release() {
         assert!(world.timeout(SECOND, &mut waiting).await.is_none());
         holder.set_acl(guard.path(), Acl::creator_only()).await.unwrap();
         guard.release().await.unwrap();
-        assert!(matches!(world.timeout(60 * SECOND, waiting).await, Some(Ok(_))));
+        assert_matches!(world.timeout(60 * SECOND, waiting).await, Some(Ok(_)));
     });
 }
 

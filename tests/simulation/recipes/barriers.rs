@@ -1,3 +1,4 @@
+use std::assert_matches;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -166,7 +167,7 @@ fn double_barrier_reports_what_others_did_to_its_nodes() {
             world.client().delete_tree(PATH).await.unwrap();
         };
         let (removed, ()) = futures::join!(barrier.enter(), delete);
-        assert!(matches!(removed, Err(RecipeError::Removed(_))), "{removed:?}");
+        assert_matches!(removed, Err(RecipeError::Removed(_)));
         client.create(PATH, "a note").await.unwrap();
         let foreign = barrier.enter().await.unwrap_err();
         assert_eq!(

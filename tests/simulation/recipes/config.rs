@@ -1,3 +1,4 @@
+use std::assert_matches;
 use std::cell::RefCell;
 
 use futures::FutureExt as _;
@@ -27,7 +28,7 @@ fn last_good_configuration_stays_while_the_new_one_cannot_be_decoded() {
 
         writer.set("/limits", r#"{"connections": "three"}"#).await.unwrap();
         let error = changes.next().await.unwrap().unwrap_err();
-        assert!(matches!(&error, RecipeError::Undecodable { path, .. } if path.as_str() == "/limits"));
+        assert_matches!(&error, RecipeError::Undecodable { path, .. } if path.as_str() == "/limits");
         assert!(error.to_string().contains("expected u32"), "{error}");
         assert_eq!(limits.get().connections, 2);
         let refused = Config::open(&client, "/limits", Limits { connections: 1 }).await;
@@ -75,9 +76,9 @@ fn undecodable_data_at_the_start_leaves_the_initial_value() {
     check(SEEDS, async |world: World| {
         let client = world.client();
         client.put("/limit", "1O").await.unwrap();
-        assert!(matches!(Config::open(&client, "/limit", 5).await, Err(RecipeError::Undecodable { .. })));
+        assert_matches!(Config::open(&client, "/limit", 5).await, Err(RecipeError::Undecodable { .. }));
         let (config, mut changes) = Config::open_or_initial(&client, "/limit", 5).await.unwrap();
-        assert!(matches!(changes.next().await, Some(Err(RecipeError::Undecodable { .. }))));
+        assert_matches!(changes.next().await, Some(Err(RecipeError::Undecodable { .. })));
         assert_eq!(*config.get(), 5);
         client.put("/limit", "10").await.unwrap();
         world.sleep(TIMEOUT).await;
@@ -100,8 +101,8 @@ fn value_is_current_without_a_poll_and_its_stream_keeps_the_last_value_and_the_l
         assert_eq!((*polled_late.get(), *without_stream.get(), without_stream.is_synced()), (3, 3, true));
         client.close().await.unwrap();
         assert_eq!(changes.next().await, Some(Ok(3.into())));
-        assert!(matches!(changes.next().await, Some(Err(RecipeError::Undecodable { .. }))));
-        assert!(matches!(changes.next().await, Some(Err(RecipeError::Client(_)))));
+        assert_matches!(changes.next().await, Some(Err(RecipeError::Undecodable { .. })));
+        assert_matches!(changes.next().await, Some(Err(RecipeError::Client(_))));
         assert!(changes.next().await.is_none() && !without_stream.is_synced());
     });
 }
@@ -121,9 +122,9 @@ fn panic_in_decoding_is_a_mistake_of_the_data() {
         let client = world.client();
         let (_, mut changes) = Config::open(&client, "/n", Positive).await.unwrap();
         client.put("/n", "0").await.unwrap();
-        assert!(matches!(changes.next().await, Some(Err(RecipeError::Undecodable { .. }))));
+        assert_matches!(changes.next().await, Some(Err(RecipeError::Undecodable { .. })));
         client.put("/n", "1").await.unwrap();
-        assert!(matches!(changes.next().await, Some(Ok(_))));
+        assert_matches!(changes.next().await, Some(Ok(_)));
     });
 }
 

@@ -1,5 +1,6 @@
 //! Items that are added in a transaction.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use futures::future::try_join_all;
@@ -59,7 +60,7 @@ fn failed_transaction_adds_neither_an_item_nor_a_parent_and_names_the_callers_op
         let bounded = guard.write(|multi| multi.enqueue(&queue.with_bound(0), "")).await;
         assert_eq!(bounded, Err(refused(ErrorCode::NotEmpty, 0).into()));
         client.delete(guard.path()).await.unwrap();
-        assert!(matches!(guard.write(|multi| multi.enqueue(&queue, "")).await, Err(RecipeError::Removed(_))));
+        assert_matches!(guard.write(|multi| multi.enqueue(&queue, "")).await, Err(RecipeError::Removed(_)));
         for path in ["/app", "/order"] {
             assert_eq!(client.exists(path).await, Ok(None));
         }

@@ -1,5 +1,6 @@
 //! Which calls wait while the disks are full, and which fail.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use futures::future::join;
@@ -53,6 +54,6 @@ fn acquire_and_take_wait_for_space_unless_their_client_has_a_timeout() {
         for server in world.servers() {
             world.apply(Fault::RepairDisk(server.id()));
         }
-        assert!(matches!(both.await, (Ok(_), Ok(_))));
+        assert_matches!(both.await, (Ok(_), Ok(_)));
     });
 }

@@ -1,3 +1,4 @@
+use std::assert_matches;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -231,7 +232,7 @@ fn data_of_another_type_is_an_error_of_that_member_only() {
         let mut members = group.members();
         let found = members.changed().await.unwrap();
         assert_eq!(found[0].json::<u32>(), Ok(1));
-        assert!(matches!(found[1].json::<u32>(), Err(RecipeError::Undecodable { .. })));
+        assert_matches!(found[1].json::<u32>(), Err(RecipeError::Undecodable { .. }));
     });
 }
 

@@ -1,3 +1,4 @@
+use std::assert_matches;
 use std::future::{pending, ready};
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
@@ -133,7 +134,7 @@ fn leader_and_candidate_whose_nodes_are_deleted_become_candidates_again() {
         }
         assert_eq!(terms.all().len(), 3);
         let late = ended.write(|multi| multi.set("/", "late", ExpectedVersion::Any)).await;
-        assert!(matches!(late, Err(RecipeError::Removed(_))), "{late:?}");
+        assert_matches!(late, Err(RecipeError::Removed(_)));
         assert_nothing_left(&world, &other).await;
     });
 }

@@ -1,3 +1,4 @@
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -174,7 +175,7 @@ fn rcp_45_data_with_a_smaller_version_is_still_taken() {
         while next(&mut changes).await != MirrorChange::Synced {}
         assert_eq!(mirror.get("/app").unwrap().text(), Ok("2"));
         writer.set("/app", "3").await.unwrap();
-        assert!(matches!(next(&mut changes).await, MirrorChange::Changed(_, node) if node.text() == Ok("3")));
+        assert_matches!(next(&mut changes).await, MirrorChange::Changed(_, node) if node.text() == Ok("3"));
     });
 }
 
@@ -283,7 +284,7 @@ fn mirror_ends_with_its_session_and_leaves_no_watch() {
         while changes.next().await.unwrap().is_ok() {}
         assert!(changes.next().await.is_none() && !mirror.is_synced());
         let ended = Mirror::of_tree(&client, "app").await.map(drop);
-        assert!(matches!(ended, Err(RecipeError::Path(_))), "{ended:?}");
+        assert_matches!(ended, Err(RecipeError::Path(_)));
         client.close().await.unwrap();
         let ended = Mirror::of_tree(&client, "/app").await.map(drop);
         assert_eq!(ended, Err(RecipeError::Client(ClientError::Closed)));
@@ -324,10 +325,8 @@ fn mirror_is_current_without_a_poll_and_its_stream_combines_the_changes() {
             assert!(mirror.is_synced());
             assert_eq!(Vec::from_iter(mirror.nodes().keys().map(ZnodePath::as_str)), ["/m", "/m/changed"]);
         }
-        assert!(
-            matches!(next(&mut changes).await, MirrorChange::Deleted(path, _) if path.name() == "deleted")
-        );
-        assert!(matches!(next(&mut changes).await, MirrorChange::Changed(_, node) if node.bytes() == "49"));
+        assert_matches!(next(&mut changes).await, MirrorChange::Deleted(path, _) if path.name() == "deleted");
+        assert_matches!(next(&mut changes).await, MirrorChange::Changed(_, node) if node.bytes() == "49");
         assert!(changes.next().now_or_never().is_none());
         client.close().await.unwrap();
         assert_eq!(changes.next().await, Some(Err(ClientError::Closed.into())));
@@ -348,10 +347,10 @@ fn stream_reports_a_node_that_came_and_went_between_two_polls_up_to_a_limit() {
         world.sleep(Duration::from_secs(1)).await;
         let reported = Vec::from_iter(std::iter::from_fn(|| changes.next().now_or_never()?));
         assert!((900..1_010).contains(&reported.len()), "{}", reported.len());
-        assert!(matches!(
+        assert_matches!(
             reported[..],
             [Ok(MirrorChange::Created(..)), Ok(MirrorChange::Deleted(..)), .., Ok(MirrorChange::Synced)]
-        ));
+        );
     });
 }
 

@@ -1,3 +1,4 @@
+use std::assert_matches;
 use std::time::Duration;
 
 use futures::future::join_all;
@@ -264,7 +265,7 @@ fn retry_keeps_the_acl_or_changes_nothing() {
 
         let lost = consumer.take().await.unwrap();
         client.delete(lost.guard().path()).await.unwrap();
-        assert!(matches!(lost.retry_after(TIMEOUT).await, Err(RecipeError::Removed(_))));
+        assert_matches!(lost.retry_after(TIMEOUT).await, Err(RecipeError::Removed(_)));
 
         let read_only = AclEntry { permissions: Permissions::READ, ..acl.entries()[0].clone() };
         client.set_acl(&path, Acl::new(vec![read_only])).await.unwrap();

@@ -1,3 +1,4 @@
+use std::assert_matches;
 use std::future::ready;
 use std::time::Duration;
 
@@ -62,7 +63,7 @@ fn token_grows_with_each_new_session_and_each_successor_but_not_with_the_data() 
         let third = new.token().await.unwrap();
         assert!(first < second && second < third, "{first} {second} {third}");
         assert_eq!(client.get(PATH).linearizable().await.unwrap().stat.czxid, third);
-        assert!(matches!(old_driver.await.unwrap(), Err(RecipeError::Taken(_))));
+        assert_matches!(old_driver.await.unwrap(), Err(RecipeError::Taken(_)));
         assert_eq!(old.token().await, Err(RecipeError::Ended));
     });
 }

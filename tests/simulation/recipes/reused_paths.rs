@@ -1,5 +1,6 @@
 //! A node is deleted, and another one takes its path. Recipes must not mistake the new node for the old one.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use futures::FutureExt as _;
@@ -23,7 +24,7 @@ fn finishing_a_cancelled_item_leaves_the_later_item_with_its_name() {
         queue.put("later").await.unwrap();
         assert_eq!(client.children("/jobs/entries").await.unwrap().names, names);
         let done = cancelled.done().await;
-        assert!(matches!(&done, Err(RecipeError::Client(error)) if error.is(ErrorCode::NoNode)), "{done:?}");
+        assert_matches!(&done, Err(RecipeError::Client(error)) if error.is(ErrorCode::NoNode));
         assert_eq!(queue.consumer().take().await.unwrap().data(), "later");
     });
 }

@@ -1,5 +1,6 @@
 //! Shards: who owns what while members come, go and fail.
 
+use std::assert_matches;
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::pending;
 use std::sync::{Arc, Mutex};
@@ -229,7 +230,7 @@ fn work_can_write_during_its_grace_but_not_afterwards() {
         shards.serve_until("a", world.sleep(2 * TIMEOUT), work).await.unwrap();
         let old = kept.into_inner().unwrap().unwrap();
         let late = old.write(|multi| multi.set("/saved", "late", ExpectedVersion::Any)).await;
-        assert!(matches!(late, Err(RecipeError::Removed(_))), "{late:?}");
+        assert_matches!(late, Err(RecipeError::Removed(_)));
         assert_eq!(client.get("/saved").await.unwrap().bytes(), "in time");
     });
 }
@@ -239,17 +240,14 @@ fn wrong_counts_and_an_invalid_strategy_are_errors() {
     check(0..1, async |world: World| {
         let client = world.client();
         for count in [0, Shards::MAX_COUNT + 1] {
-            assert!(matches!(Shards::new(&client, "/shards", count), Err(RecipeError::ShardCount { .. })));
+            assert_matches!(Shards::new(&client, "/shards", count), Err(RecipeError::ShardCount { .. }));
         }
         let shards =
             Shards::new(&client, "/shards", COUNT).unwrap().strategy(|_, owners| vec![1; owners.len()]);
         let failed = shards.serve("a", |_| future::ready(())).await;
-        assert!(matches!(failed, Err(RecipeError::InvalidAssignment(_))), "{failed:?}");
+        assert_matches!(failed, Err(RecipeError::InvalidAssignment(_)));
         let failed = Shards::new(&client, "/shards", 11).unwrap().serve("a", |_| future::ready(())).await;
-        assert!(
-            matches!(failed, Err(RecipeError::OtherShardCount { own: 11, stored: 10, .. })),
-            "{failed:?}"
-        );
+        assert_matches!(failed, Err(RecipeError::OtherShardCount { own: 11, stored: 10, .. }));
     });
 }
 

@@ -1,5 +1,6 @@
 //! Callers that need not wait for each other travel together. Times are virtual: a round trip takes 1 ms, and so does a sync.
 
+use std::assert_matches;
 use std::cell::{Cell, RefCell};
 use std::pin::pin;
 use std::time::Duration;
@@ -118,7 +119,7 @@ fn additions_of_one_client_share_a_write_and_fail_alone() {
         counter.add(1).await.unwrap();
         let add = async |amount| Counter::new(client, "/sum").unwrap().add(amount).await;
         let sums = within(world, 20, join_all([1, 1, i64::MAX].into_iter().chain([1; 50]).map(add))).await;
-        assert!(matches!(sums[2], Err(RecipeError::Overflow(_))));
+        assert_matches!(sums[2], Err(RecipeError::Overflow(_)));
         assert!(sums.into_iter().flatten().eq(2..=53));
     });
 }
@@ -353,10 +354,10 @@ fn try_in_a_long_line_finds_a_writer_wherever_its_name_sorts() {
                 (RwLock::new(readers, path).unwrap(), RwLock::new(writer, path).unwrap());
             let guards = join_all((0..100).map(|_| shared.try_read())).await;
             assert!(guards.iter().all(Result::is_ok));
-            assert!(matches!(exclusive.try_write().await, Err(RecipeError::Busy(_))));
+            assert_matches!(exclusive.try_write().await, Err(RecipeError::Busy(_)));
             let refused = pin!(async {
                 while contenders(readers, path).await.unwrap().len() <= 100 {}
-                assert!(matches!(shared.try_read().await, Err(RecipeError::Busy(_))));
+                assert_matches!(shared.try_read().await, Err(RecipeError::Busy(_)));
             });
             assert!(matches!(select(pin!(exclusive.write()), refused).await, Either::Right(_)));
         }

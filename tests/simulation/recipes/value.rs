@@ -1,3 +1,4 @@
+use std::assert_matches;
 use std::time::Duration;
 
 use quorate::SeededRng;
@@ -71,7 +72,7 @@ fn foreign_data_and_sums_that_are_too_large_are_refused() {
         assert_eq!(counter.add(1).await, Err(RecipeError::Overflow("/a".parse().unwrap())));
         assert_eq!(counter.add(-7).await, Ok(i64::MAX - 7));
         assert_eq!(value.update(|_| Some("many")).await, Ok(Some("many")));
-        assert!(matches!(counter.add(1).await, Err(RecipeError::Undecodable { .. })));
+        assert_matches!(counter.add(1).await, Err(RecipeError::Undecodable { .. }));
         assert_eq!(value.get().await.unwrap().as_deref(), Some(&b"many"[..]));
     });
 }

@@ -1,5 +1,6 @@
 //! The seed decides the random numbers of common crates, so that an ordinary service replays.
 
+use std::assert_matches;
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::process::Command;
 use std::thread;
@@ -24,7 +25,7 @@ fn assert_seed_decides(draw: fn() -> String) {
         }
     });
     let drawn = Vec::from_iter(drawn.into_inner());
-    assert!(matches!(&drawn[..], [(1, one), (2, other)] if one != other), "{drawn:?}");
+    assert_matches!(&drawn[..], [(1, one), (2, other)] if one != other, "{drawn:?}");
 }
 
 #[test]

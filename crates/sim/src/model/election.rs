@@ -261,7 +261,7 @@ impl<'a> ElectionModel<'a> {
                     "S{server} follows S{leader} in round {round}, but S{leader} never decided to lead in that round"
                 )
             };
-            return if has_led { Ok(()) } else { Err(Violation::new("LeadersDecideFirst", what())) };
+            return has_led.ok_or_else(|| Violation::new("LeadersDecideFirst", what()));
         }
         let quorum = self.voters.quorum();
         let backs = |voter: ServerId| {

@@ -57,7 +57,7 @@ impl Ghost {
         let complete =
             replica.applied >= earlier && replica.log.get(..earlier) == self.committed.get(..earlier);
         let what = || format!("S{server} lacks some of {:?}", self.committed);
-        if complete { Ok(()) } else { Err(Violation::new("LeadersAreComplete", what())) }
+        complete.ok_or_else(|| Violation::new("LeadersAreComplete", what()))
     }
 
     pub(super) fn check_entered(
@@ -68,6 +68,6 @@ impl Ghost {
     ) -> Result<(), Violation> {
         let complete = self.initial.get(&epoch).is_some_and(|initial| replica.log.starts_with(initial));
         let what = || format!("S{server} saved epoch {epoch} without its initial history: {:?}", replica.log);
-        if complete { Ok(()) } else { Err(Violation::new("EpochsFollowHistory", what())) }
+        complete.ok_or_else(|| Violation::new("EpochsFollowHistory", what()))
     }
 }

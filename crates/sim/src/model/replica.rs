@@ -537,7 +537,7 @@ impl Replica {
         };
         let disk = || format!("{} (accepted epoch {}, current {})", self.tip(), self.accepted, self.current);
         let what = || format!("S{} sends {:?}, but its disk holds {}", self.server, message.body, disk());
-        if is_true { Ok(()) } else { Err(Violation::new("AcknowledgedIsDurable", what())) }
+        is_true.ok_or_else(|| Violation::new("AcknowledgedIsDurable", what()))
     }
 
     /// Checks that the epoch and the last zxid that the server claims in an election match its disk.
@@ -551,6 +551,6 @@ impl Replica {
                 (self.current, self.tip())
             )
         };
-        if is_true { Ok(()) } else { Err(Violation::new("VotesAreHonest", what())) }
+        is_true.ok_or_else(|| Violation::new("VotesAreHonest", what()))
     }
 }

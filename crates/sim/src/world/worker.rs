@@ -1,6 +1,5 @@
 //! Workers: functions that take a client, and start again after an expiry or a kill.
 
-use std::convert::Infallible;
 use std::fmt;
 use std::future::ready;
 use std::sync::Arc;
@@ -113,7 +112,7 @@ impl Process {
     fn start_worker(&self, worker: Arc<Worker>) {
         let process = self.clone();
         self.spawn(across_sessions(
-            move || ready(Ok::<_, Infallible>(process.client())),
+            move || ready(Ok::<_, !>(process.client())),
             move |client| (worker.work)(client),
         ));
     }

@@ -1,3 +1,5 @@
+use std::assert_matches;
+
 use super::*;
 use crate::{Fault, Latency, Rate};
 use quorate::client::SessionState;
@@ -24,12 +26,12 @@ fn world_without_tasks_and_timers_reports_a_deadlock() {
     let config = WorldConfig { time_limit: Duration::from_secs(1), ..WorldConfig::default() };
     let world = World::with(7, config);
     let outcome = world.run(std::future::pending::<()>());
-    assert!(matches!(outcome, Err(Failure::TooSlow { .. })), "the servers still have deadlines: {outcome:?}");
+    assert_matches!(outcome, Err(Failure::TooSlow { .. }), "the servers still have deadlines: {outcome:?}");
     for server in world.servers() {
         server.crash();
     }
     let outcome = world.run(std::future::pending::<()>());
-    assert!(matches!(outcome, Err(Failure::Deadlocked { .. })), "{outcome:?}");
+    assert_matches!(outcome, Err(Failure::Deadlocked { .. }));
 }
 
 /// Applies these faults and writes something. Returns the number of lost, duplicated and reordered frames, and the duration of the writes.

@@ -40,7 +40,7 @@ pub(super) fn verify(
     let exchange = Exchange {
         user,
         // An unknown user takes as long as a known one.
-        password: passwords.get(user).map_or("", String::as_str),
+        password: passwords.get(user).map_or_default(String::as_str),
         realm: field("realm").unwrap_or_default(),
         nonce,
         cnonce: needed("cnonce")?,
@@ -74,7 +74,7 @@ impl DigestResponse {
     pub fn new(challenge: &[u8], user: &str, password: &str, random: [u8; 32]) -> Option<Self> {
         let fields = parse(challenge)?;
         let nonce = fields.get("nonce")?;
-        let realm = fields.get("realm").map_or("", String::as_str);
+        let realm = fields.get("realm").map_or_default(String::as_str);
         let cnonce = &hex::encode(random);
         let exchange = Exchange { user, password, realm, nonce, cnonce, uri: URI, authzid: None };
         let [user, realm, nonce] =

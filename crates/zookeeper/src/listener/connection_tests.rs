@@ -1,3 +1,4 @@
+use std::assert_matches;
 use std::net::{Ipv4Addr, SocketAddr};
 
 use bytes::BytesMut;
@@ -44,7 +45,7 @@ impl TestConnection {
         let mut task =
             ConnectionTask::new(server, Arc::default(), registration, stream, Vec::new(), deadline).unwrap();
         task.connection.handle_bytes(Time::ZERO, &frame_of(&connect_request()));
-        assert!(matches!(task.connection.poll_event(), Some(ConnectionEvent::SessionRequest(_))));
+        assert_matches!(task.connection.poll_event(), Some(ConnectionEvent::SessionRequest(_)));
         let (connection, node) = Connection::pair(ClientId::new(1), 1, 100);
         task.node = Some(connection.split());
         let connected = Connected {

@@ -334,7 +334,7 @@ impl ConnectionEntry {
             activity,
             established_millis: self.established_millis,
             answered_millis: answered
-                .map_or(0, |millis| started_millis.saturating_add(i64::try_from(millis).unwrap_or(0))),
+                .map_or_default(|millis| started_millis.saturating_add(i64::try_from(millis).unwrap_or(0))),
             is_secure: self.is_secure.load(Ordering::Relaxed),
         }
     }

@@ -1,3 +1,5 @@
+use std::assert_matches;
+
 use bytes::{Bytes, BytesMut};
 use proptest::prelude::*;
 
@@ -149,7 +151,7 @@ fn nested_and_unfinished_multis_are_refused() {
     let nested = "0000000e 00 ffffffff ffffffff 01 ffffffff ffffffff 01 ffffffff";
     assert_eq!(decoded::<MultiRequest>(&hex(nested)), Err(DecodeError::Misplaced(14)));
     let endless = "0000000d 00 ffffffff 00000002 2f61 ffffffff";
-    assert!(matches!(decoded::<MultiRequest>(&hex(endless)), Err(DecodeError::Short { .. })));
+    assert_matches!(decoded::<MultiRequest>(&hex(endless)), Err(DecodeError::Short { .. }));
 }
 
 #[test]

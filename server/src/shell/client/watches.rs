@@ -201,6 +201,8 @@ fn simplest_request(call: SetWatches2) -> RequestBody {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use quorate_zookeeper::record::{AddWatchRequest, ReadRequest};
 
     use super::*;
@@ -277,13 +279,9 @@ mod tests {
         let mut watches = Watches::default();
         assert_eq!(watches.renewal_requests(Zxid::from_u64(7)), []);
         watches.record_answer(&RequestBody::GetData(read("/a")), Ok(()));
-        assert!(
-            matches!(&*watches.renewal_requests(Zxid::from_u64(7)), [RequestBody::SetWatches(request)] if request.since.as_u64() == 7)
-        );
+        assert_matches!(&*watches.renewal_requests(Zxid::from_u64(7)), [RequestBody::SetWatches(request)] if request.since.as_u64() == 7);
         watches.record_answer(&add("/p", 1), Ok(()));
-        assert!(
-            matches!(&*watches.renewal_requests(Zxid::from_u64(7)), [RequestBody::SetWatches2(request)] if request.recursive.len() == 1)
-        );
+        assert_matches!(&*watches.renewal_requests(Zxid::from_u64(7)), [RequestBody::SetWatches2(request)] if request.recursive.len() == 1);
 
         for number in 0..1000 {
             watches.record_answer(

@@ -1,3 +1,4 @@
+use std::assert_matches;
 use std::sync::mpsc;
 
 use bytes::{Bytes, BytesMut};
@@ -162,7 +163,7 @@ fn reconnect_sends_session_credentials_and_watches_again() {
     server.wire.fail(KeeperCode::CONNECTION_LOSS);
     let (request, calls) = server.connect();
     assert_eq!(request.last_zxid_seen, 0x30);
-    assert!(matches!(&*calls, [(xid::AUTH, _)]), "a fired watch is not registered again: {calls:?}");
+    assert_matches!(&*calls, [(xid::AUTH, _)], "a fired watch is not registered again: {calls:?}");
 }
 
 #[test]
@@ -191,7 +192,7 @@ fn watches_are_removed_after_the_server_has_confirmed_it() {
 
     let (answer, removed) = mpsc::channel();
     assert_eq!(server.wire.remove_watches(request(3), WatchTarget::Any, false, answer), []);
-    assert!(matches!(&*server.calls(), [(2, call)] if call.op() == OpCode::REMOVE_WATCHES));
+    assert_matches!(&*server.calls(), [(2, call)] if call.op() == OpCode::REMOVE_WATCHES);
     let event = Event::Watch { kind: WatchKind::DataWatchRemoved, path: "/a".into() };
     assert_eq!(server.reply(2, 1, 0).unwrap(), [event]);
     assert!(removed.try_recv().unwrap().is_ok());

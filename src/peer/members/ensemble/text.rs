@@ -185,6 +185,8 @@ impl<'de> Deserialize<'de> for Ensemble {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
     use crate::types::Voter;
 
@@ -222,7 +224,7 @@ mod tests {
             assert_eq!(text.parse::<Ensemble>(), Err(error));
         }
         for text in ["some thing", "server.x=participant", "server.1=zk1", "port.1=2", "server.-1=observer"] {
-            assert!(matches!(text.parse::<Ensemble>(), Err(EnsembleError::Line(..))), "{text}");
+            assert_matches!(text.parse::<Ensemble>(), Err(EnsembleError::Line(..)), "{text}");
         }
         let check = |text: &str| text.parse::<Ensemble>().unwrap().check();
         assert_eq!(check("server.1=observer"), Err(EnsembleError::NoVoters));

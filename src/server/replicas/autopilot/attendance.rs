@@ -70,7 +70,7 @@ impl MemberClocks {
         let elapsed = now.since(self.last_view).min(MAX_GAP);
         self.last_view = now;
         let absent = view.members.keys().filter(|server| !view.present.contains(server));
-        let absence = |server| self.absences.get(server).map_or(Duration::ZERO, |it| *it + elapsed);
+        let absence = |server| self.absences.get(server).map_or_default(|it| *it + elapsed);
         self.absences = absent.map(|server| (*server, absence(server))).collect();
         if self.members != view.members {
             self.members = view.members.clone();

@@ -3,6 +3,7 @@ mod link;
 mod peers;
 mod tls;
 
+use std::assert_matches;
 use std::net::Ipv4Addr;
 use std::time::Duration;
 
@@ -120,7 +121,7 @@ fn network_addresses_need_a_choice_of_peer_security() {
         ("127.0.0.1:0", "[::ffff:10.1.2.3]:1"),
     ] {
         let error = config(listen, peer).validate().unwrap_err();
-        assert!(matches!(error, TransportError::NotLoopback(_)), "{listen} {peer}: {error}");
+        assert_matches!(error, TransportError::NotLoopback(_), "{listen} {peer}: {error}");
         let open = TcpConfig { security: Security::InsecureTrustedNetwork, ..config(listen, peer) };
         open.validate().unwrap();
     }
@@ -139,18 +140,18 @@ fn invalid_settings_are_refused_by_name() {
     );
     for address in ["", "host", "host:", ":1", "host:0", "host:65536", "host:x"] {
         let config = TcpConfig { peers: BTreeMap::from([(TWO, address.to_owned())]), ..config.clone() };
-        assert!(matches!(config.validate(), Err(TransportError::PeerAddress { peer: TWO, .. })), "{address}");
+        assert_matches!(config.validate(), Err(TransportError::PeerAddress { peer: TWO, .. }), "{address}");
     }
     let limits = |change: fn(&mut TcpLimits)| {
         let mut config = config.clone();
         change(&mut config.limits);
         config.validate()
     };
-    assert!(matches!(limits(|it| it.connect = Duration::ZERO), Err(TransportError::ZeroLimit("connect"))));
-    assert!(matches!(limits(|it| it.handshakes = 0), Err(TransportError::ZeroLimit("handshakes"))));
-    assert!(matches!(limits(|it| it.ping = it.idle_timeout), Err(TransportError::Reversed(_))));
-    assert!(matches!(limits(|it| it.retry_min = it.retry_max * 2), Err(TransportError::Reversed(_))));
-    assert!(matches!(TcpTransport::bind(config), Err(TransportError::NoRuntime)));
+    assert_matches!(limits(|it| it.connect = Duration::ZERO), Err(TransportError::ZeroLimit("connect")));
+    assert_matches!(limits(|it| it.handshakes = 0), Err(TransportError::ZeroLimit("handshakes")));
+    assert_matches!(limits(|it| it.ping = it.idle_timeout), Err(TransportError::Reversed(_)));
+    assert_matches!(limits(|it| it.retry_min = it.retry_max * 2), Err(TransportError::Reversed(_)));
+    assert_matches!(TcpTransport::bind(config), Err(TransportError::NoRuntime));
 }
 
 #[test]
@@ -171,7 +172,7 @@ fn a_runtime_without_io_or_time_is_refused() {
     for builder in [no_time.enable_io(), no_io.enable_time()] {
         let runtime = builder.build().unwrap();
         let refused = runtime.block_on(async { TcpTransport::from_listener(ports.listener(ONE), config()) });
-        assert!(matches!(refused, Err(TransportError::NoRuntime)));
+        assert_matches!(refused, Err(TransportError::NoRuntime));
     }
 }
 
@@ -179,7 +180,7 @@ fn a_runtime_without_io_or_time_is_refused() {
 async fn a_port_that_is_taken_is_reported() {
     let ports = Ports::of([ONE]);
     let taken = TcpTransport::bind(ports.config(ONE, Security::LoopbackOnly)).unwrap_err();
-    assert!(matches!(taken, TransportError::Listen { address, .. } if address == ports.address(ONE)));
+    assert_matches!(taken, TransportError::Listen { address, .. } if address == ports.address(ONE));
 }
 
 #[tokio::test]

@@ -1,5 +1,7 @@
 //! Servers are added, removed and moved while the transport runs.
 
+use std::assert_matches;
+
 use super::handshake::read_until_closed;
 use super::link::{accept_both_lanes, fake_peer, read_frame};
 use super::*;
@@ -176,5 +178,5 @@ async fn probe_finds_out_which_server_listens_at_an_address() {
     let unused = addresses[&THREE].to_string();
     assert_eq!(config.probe(TWO, &at_two).await, Ok(()));
     assert_eq!(config.probe(THREE, &at_two).await, Err(LinkError::Refused(ConnectionRefusal::WrongServer)));
-    assert!(matches!(config.probe(THREE, &unused).await, Err(LinkError::Connect(_))));
+    assert_matches!(config.probe(THREE, &unused).await, Err(LinkError::Connect(_)));
 }

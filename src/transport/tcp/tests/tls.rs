@@ -1,5 +1,7 @@
 //! Which certificates are accepted, and for which server.
 
+use std::assert_matches;
+
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
@@ -180,11 +182,11 @@ async fn invalid_certificates_and_keys_are_refused_at_the_start() {
         TlsConfig { key: invalid(), ..good.clone() },
         TlsConfig { key: authority.server(ONE).key, ..good.clone() },
     ] {
-        assert!(matches!(try_with(bad), Err(TransportError::Tls { .. })));
+        assert_matches!(try_with(bad), Err(TransportError::Tls { .. }));
     }
     let wildcard = authority.config(&["*.00000000000000ab.quorate".to_owned()]);
     for bad in [authority.server(TWO), wildcard] {
-        assert!(matches!(try_with(bad), Err(TransportError::OwnCertificate { .. })));
+        assert_matches!(try_with(bad), Err(TransportError::OwnCertificate { .. }));
     }
     assert!(!format!("{good:?}").contains("PRIVATE"));
 }
@@ -223,13 +225,13 @@ async fn unusable_new_certificates_are_refused_and_change_nothing() {
     let ports = Ports::of([ONE, TWO]);
     let one = start(&ports, ONE, authority.server(ONE));
     let wrong_server = one.replace_certificates(&authority.server(TWO));
-    assert!(matches!(wrong_server, Err(TransportError::OwnCertificate { .. })));
+    assert_matches!(wrong_server, Err(TransportError::OwnCertificate { .. }));
     let wrong_key = TlsConfig { key: authority.server(ONE).key, ..authority.server(ONE) };
-    assert!(matches!(one.replace_certificates(&wrong_key), Err(TransportError::Tls { .. })));
+    assert_matches!(one.replace_certificates(&wrong_key), Err(TransportError::Tls { .. }));
     let two = start(&ports, TWO, authority.server(TWO));
     wait_for_links(&one, TWO, |link| link.connected).await;
 
     drop(two);
     let two = ports.start(TWO);
-    assert!(matches!(two.replace_certificates(&authority.server(TWO)), Err(TransportError::NoTls)));
+    assert_matches!(two.replace_certificates(&authority.server(TWO)), Err(TransportError::NoTls));
 }

@@ -1,5 +1,6 @@
 //! What a graceful shutdown does with periodic runs and with the instances of a registry.
 
+use std::assert_matches;
 use std::future::{pending, ready};
 use std::sync::Arc;
 use std::time::Duration;
@@ -165,7 +166,7 @@ fn instance_leaves_its_registry_before_requests_are_refused_and_a_plain_registra
         assert_eq!((exists("/services/api/1").await, exists("/alive").await), (false, true));
         assert!(app.service.current().is_ok());
         assert_eq!((&mut ended).now_or_never(), None);
-        assert!(matches!(ended.await, Err(RecipeError::NoClient(_))));
+        assert_matches!(ended.await, Err(RecipeError::NoClient(_)));
     });
 }
 
@@ -324,7 +325,7 @@ fn default_drain_serves_for_a_second_after_its_shards_or_its_instance_have_gone(
                 } else if work == "instance" {
                     let registry = quorate::recipes::Registry::new(&client, "/services")?;
                     let instance = registry.instance("api", client.connected().await?.to_string(), "");
-                    let open = move || std::future::ready(Ok::<_, std::convert::Infallible>(client.clone()));
+                    let open = move || std::future::ready(Ok::<_, !>(client.clone()));
                     let (registration, driver) = registry.register(open, &instance)?;
                     session.spawn(async move {
                         let _registration = registration;

@@ -144,7 +144,7 @@ fn unique_items_are_given_up_after_three_attempts_even_if_they_kill_their_proces
         }
         assert_eq!(queue(&app).len().await, Ok(0));
         assert_eq!(Queue::new(&app.client(), "/failed").unwrap().len().await, Ok(2));
-        assert_eq!(app.client().children("/attempts").await.map_or(0, |list| list.names.len()), 0);
+        assert_eq!(app.client().children("/attempts").await.map_or_default(|list| list.names.len()), 0);
         assert_eq!(add_once("good").await, Ok(()));
     });
 }

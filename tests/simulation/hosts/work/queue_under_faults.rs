@@ -156,7 +156,7 @@ async fn ids_below(client: &Client, parent: &str) -> BTreeSet<String> {
 }
 
 async fn child_count(client: &Client, path: &str) -> i32 {
-    client.exists(path).linearizable().await.unwrap().map_or(0, |stat| stat.num_children)
+    client.exists(path).linearizable().await.unwrap().map_or_default(|stat| stat.num_children)
 }
 
 #[test]

@@ -61,7 +61,7 @@ struct AwakeClock {
 impl AwakeClock {
     /// Returns the time of this clock when the server's own clock shows `now`.
     fn at(&mut self, now: Time, stall_guard: Duration, max_excused: Duration) -> Time {
-        let gap = self.latest.map_or(Duration::ZERO, |latest| now.since(latest));
+        let gap = self.latest.map_or_default(|latest| now.since(latest));
         if gap > stall_guard && self.stalled <= max_excused {
             self.stalled += gap;
         }

@@ -1,3 +1,5 @@
+use std::assert_matches;
+
 use super::*;
 use crate::{Failure, World};
 
@@ -57,5 +59,5 @@ fn unrecorded_write_to_a_register_is_found() {
             }
         }
     });
-    assert!(matches!(found, Err(Failure::Violated { invariant: "Linearizable", .. })), "{found:?}");
+    assert_matches!(found, Err(Failure::Violated { invariant: "Linearizable", .. }));
 }

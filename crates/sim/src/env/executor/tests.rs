@@ -1,3 +1,4 @@
+use std::assert_matches;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use super::*;
@@ -119,7 +120,7 @@ fn unbounded_number_of_tasks_is_reported_as_leak() {
         }
     });
     let failure = std::iter::repeat_with(|| executor.step(FOREVER)).find_map(Result::err).unwrap();
-    assert!(matches!(failure, Failure::Leaked { .. }), "{failure}");
+    assert_matches!(failure, Failure::Leaked { .. });
 }
 
 fn executor_sleeper(executor: &Executor) {
@@ -144,7 +145,7 @@ fn wake_from_another_thread_is_a_failure() {
     run(&executor);
     let waker = slot.lock().take().unwrap();
     std::thread::spawn(move || waker.wake()).join().unwrap();
-    assert!(matches!(executor.step(FOREVER), Err(Failure::ForeignWake)));
+    assert_matches!(executor.step(FOREVER), Err(Failure::ForeignWake));
 }
 
 #[test]

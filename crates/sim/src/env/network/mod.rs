@@ -226,7 +226,7 @@ impl Network {
         if is_muted || state.inboxes.get(&from).is_none_or(|inbox| inbox.incarnation != incarnation) {
             return;
         }
-        let receiver = state.inboxes.get(&to).map_or(0, |inbox| inbox.incarnation);
+        let receiver = state.inboxes.get(&to).map_or_default(|inbox| inbox.incarnation);
         let link = state.links.entry((from, to)).or_insert_with(|| Link::new(state.defaults));
         let faults = link.faults;
         let generation = link.generation;
@@ -331,7 +331,7 @@ impl Network {
     /// Lets an old frame arrive as if it had just been sent.
     fn arrive_again(&self, frame: Frame) {
         let mut state = self.state.lock();
-        let receiver = state.inboxes.get(&frame.to).map_or(0, |inbox| inbox.incarnation);
+        let receiver = state.inboxes.get(&frame.to).map_or_default(|inbox| inbox.incarnation);
         let Link { cut: false, generation, .. } = *state.link(frame.from, frame.to) else { return };
         state.counters.duplicated += 1;
         state.counters.in_flight += 1;

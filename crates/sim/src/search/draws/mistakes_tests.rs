@@ -1,6 +1,7 @@
 //! Each mistake of an operator, in a world without other faults. Random worlds only check that nothing bad happens. These
 //! tests also check that the ensemble serves afterwards, and that the exemptions apply only where they must.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use quorate::peer::Status;
@@ -46,7 +47,7 @@ async fn assert_serves(world: &World, ensembles: usize) {
     for server in ALL {
         let client = world.process().client_of(&[server], world.client_options());
         let found = world.timeout(5 * SECOND, async { client.exists("/kept").linearizable().await }).await;
-        assert!(matches!(found, Some(Ok(Some(_)))), "S{server}: {found:?}");
+        assert_matches!(found, Some(Ok(Some(_))), "S{server}: {found:?}");
     }
     assert_eq!(world.inner().ensembles.count(), ensembles);
     assert!(!world.inner().checker().has_forked() && world.hits(CoveragePoint::FoundedUnaware) == 0);

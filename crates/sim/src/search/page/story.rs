@@ -154,7 +154,7 @@ impl Story {
         let first = event.numbers.first().copied().unwrap_or_default();
         match event.kind {
             "says" => {
-                let message = event.detail.split_once(": ").map_or("", |(_, message)| message);
+                let message = event.detail.split_once(": ").map_or_default(|(_, message)| message);
                 self.pending.last_message.insert((event.actor, ServerId::new(first)), message.to_owned());
             }
             "send" => self.read_send(server, event),

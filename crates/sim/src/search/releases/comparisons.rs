@@ -280,7 +280,7 @@ impl Operator {
             is_met = self.within(limit, &holds).await;
             self.commands_pause.store(false, Ordering::Relaxed);
         }
-        if is_met { Ok(()) } else { Err(format!("{what} after {limit:?}")) }
+        is_met.ok_or_else(|| format!("{what} after {limit:?}"))
     }
 
     fn has_tiny_epochs(&self) -> bool {

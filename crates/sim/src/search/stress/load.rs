@@ -88,7 +88,7 @@ impl Trial<'_> {
             }
             process.kill();
             self.world.sleep(session_timeout + RETURN_TIME).await;
-            let left = self.world.client().exists("/many").await?.map_or(0, |stat| stat.num_children);
+            let left = self.world.client().exists("/many").await?.map_or_default(|stat| stat.num_children);
             demand(left == 0, || format!("{left} ephemerals of a dead client are left"))
         })
         .await
@@ -188,7 +188,7 @@ impl Trial<'_> {
         let slow = LinkFaults { bytes_per_milli: self.between(2_400, 2_800) as u64, ..LinkFaults::default() };
         let client = self.client_of(leader.id());
         let period = Duration::from_millis(650 + self.rng.below(100));
-        let logged = |server: &SimServer| server.status().map_or(0, |status| status.logged.counter());
+        let logged = |server: &SimServer| server.status().map_or_default(|status| status.logged.counter());
         let writes_in_period = async || {
             let before = logged(&leader);
             world.sleep(period).await;

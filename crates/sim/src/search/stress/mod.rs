@@ -496,7 +496,7 @@ async fn first_of(work: impl Future<Output = Outcome>, load: impl Future<Output 
 }
 
 fn demand(holds: bool, otherwise: impl FnOnce() -> String) -> Outcome {
-    if holds { Ok(()) } else { Err(otherwise().into()) }
+    holds.ok_or_else(|| otherwise().into())
 }
 
 fn is_serving(server: &SimServer) -> bool {

@@ -1,5 +1,7 @@
 //! Planned losses in worlds without other faults: only those that leave no quorum excuse a world from progress.
 
+use std::assert_matches;
+
 use quorate::types::{ServerId, Time};
 
 use crate::{Case, CoveragePoint, Failure, Fault, FinalFaults, KeptEvents, Plan, SwarmReport, WorldConfig};
@@ -48,7 +50,7 @@ fn loss_that_leaves_a_quorum_excuses_nothing() {
 fn quorum_that_makes_no_progress_after_a_harmless_loss_is_reported() {
     let paused = (1..=3).map(|number| (8_000, Fault::Pause(server(number))));
     let report = run((3, 0), &formatted(2_000, &[1]).into_iter().chain(paused).collect::<Vec<_>>());
-    assert!(matches!(report.failure, Some(Failure::TooSlow { .. })), "{:?}", report.failure);
+    assert_matches!(report.failure, Some(Failure::TooSlow { .. }));
 }
 
 #[test]

@@ -80,10 +80,7 @@ impl Process {
         self.world.inner().checker().fail(failure);
     }
 
-    async fn drive(
-        &self,
-        orders: mpsc::UnboundedReceiver<ConsensusInput>,
-    ) -> Result<std::convert::Infallible, Failure> {
+    async fn drive(&self, orders: mpsc::UnboundedReceiver<ConsensusInput>) -> Result<!, Failure> {
         let recovered = self.storage.recover().await.map_err(|error| self.stopped(&error))?;
         let mut consensus = Consensus::new(self.config.clone(), recovered, self.clock.now())
             .map_err(|error| self.stopped(&error))?;

@@ -1,6 +1,5 @@
 //! The schedule of the random faults. They hit one at a time.
 
-use std::convert::Infallible;
 use std::time::Duration;
 
 use super::site::Site;
@@ -8,7 +7,7 @@ use crate::soak::deployment::Deployment as _;
 use crate::soak::deployment::faults::{crash_loop, hit};
 
 /// Injects faults whenever the operator allows them, until the future is dropped.
-pub(super) async fn inject(site: &Site) -> Infallible {
+pub(super) async fn inject(site: &Site) -> ! {
     let world = &site.world;
     let mut rng = site.world.fork_rng();
     let longest_gap = 250 << rng.below(4);

@@ -283,13 +283,13 @@ impl Operator<'_> {
         let wanted = self.size().0 as usize;
         self.until(async || {
             let found = self.site.ask(number, async |it| Ok(it.node.members().await?.voters().len())).await?;
-            (found == wanted).then_some(()).ok_or_else(|| format!("there are {found} voters, not {wanted}"))
+            (found == wanted).ok_or_else(|| format!("there are {found} voters, not {wanted}"))
         })
         .await
     }
 
     /// Handles a call that has failed, and that cannot be repeated because its server may be gone.
     fn excuse_by_faults(&self, what: String) -> Outcome {
-        if self.has_faults { Ok(()) } else { Err(what) }
+        self.has_faults.ok_or(what)
     }
 }

@@ -23,7 +23,6 @@ mod site;
 mod tests;
 mod way;
 
-use std::convert::Infallible;
 use std::pin::pin;
 use std::time::Duration;
 
@@ -89,12 +88,7 @@ impl Story {
         self.run_under(seed, keep, faults::inject)
     }
 
-    fn run_under(
-        &self,
-        seed: u64,
-        keep: KeptEvents,
-        faults: impl AsyncFnOnce(&Site) -> Infallible,
-    ) -> SwarmReport {
+    fn run_under(&self, seed: u64, keep: KeptEvents, faults: impl AsyncFnOnce(&Site) -> !) -> SwarmReport {
         let time_limit = Duration::from_secs(3_600);
         let world = World::with(seed, WorldConfig { keep, time_limit, ..WorldConfig::without_servers() });
         world.inner().hosts.set_conditions(Conditions { tick: TICK, ..Conditions::default() });

@@ -239,7 +239,7 @@ impl Operator<'_> {
                 let machines =
                     self.site.ask(number, async |process| Ok(process.node.machines().await?)).await?;
                 let is_done = machines.iter().all(|it| [it.version, it.oldest_version] == [Some(version); 2]);
-                is_done.then_some(()).ok_or_else(|| format!("host {number} has {machines:?}"))
+                is_done.ok_or_else(|| format!("host {number} has {machines:?}"))
             })
             .await?;
         }

@@ -231,7 +231,7 @@ impl<'a> Operator<'a> {
                 }
                 false => found.members().eq(wanted.members()),
             };
-            is_right.then_some(()).ok_or_else(|| format!("{} has the members {found:?}", host_name(number)))
+            is_right.ok_or_else(|| format!("{} has the members {found:?}", host_name(number)))
         })
         .await
     }

@@ -1,7 +1,6 @@
 //! The hosts of a world, and the program that runs on each.
 
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -159,7 +158,7 @@ impl Site {
     }
 
     /// Runs the program of a host.
-    async fn run(self, number: u64) -> Result<(), Infallible> {
+    async fn run(self, number: u64) -> Result<(), !> {
         let own =
             self.with(number, |it| (it.settings.clone(), it.host.clone(), it.stores.open(&it.settings.dir)));
         let Some((settings, host, memory)) = own else { return Ok(()) };

@@ -1,6 +1,5 @@
 //! What the replicas must achieve, and by when.
 
-use std::convert::Infallible;
 use std::time::Duration;
 
 use quorate::peer::EnsembleProblem;
@@ -121,7 +120,7 @@ pub(super) async fn shards_are_served(service: &Service, limit: Duration) {
 }
 
 /// Checks that a quorum runs and acknowledges writes, until the future is dropped.
-pub(super) async fn quorum_stays(service: &Service) -> Infallible {
+pub(super) async fn quorum_stays(service: &Service) -> ! {
     let began = service.world.now();
     loop {
         quorum_is_left(service);
@@ -140,8 +139,8 @@ pub(super) async fn votes_move(service: &Service) {
             state.replicas.iter().filter(|replica| replica.is_desired && replica.host.is_running()).count();
         let present = state.present().iter().filter(|(.., votes)| *votes).count();
         let leader = state.foundings.serving().and_then(|cluster| state.leader_of(cluster));
-        let all =
-            leader.map_or(0, |(_, members)| members.members().filter(|(_, member)| member.voting).count());
+        let all = leader
+            .map_or_default(|(_, members)| members.members().filter(|(_, member)| member.voting).count());
         present == state.voters.min(running) && all <= state.voters
     };
     if !service.within(with_names(service, MOVE_TIME), have_moved).await {
@@ -155,7 +154,7 @@ pub(super) fn next_may_go(service: &Service, index: usize) {
     let present = state.present();
     let leader = state.foundings.serving().and_then(|cluster| state.leader_of(cluster));
     let voters =
-        leader.map_or(0, |(_, members)| members.members().filter(|(_, member)| member.voting).count());
+        leader.map_or_default(|(_, members)| members.members().filter(|(_, member)| member.voting).count());
     drop(state);
     let is_observer = present.iter().any(|(own, _, votes)| *own == index && !votes);
     let missing = voters - present.iter().filter(|(.., votes)| *votes).count().min(voters);

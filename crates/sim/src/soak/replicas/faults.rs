@@ -1,6 +1,5 @@
 //! The schedule of the random faults in a world that is not calm.
 
-use std::convert::Infallible;
 use std::time::Duration;
 
 use futures::future::join;
@@ -14,11 +13,11 @@ use crate::soak::deployment::Deployment as _;
 use crate::soak::deployment::faults::{crash_loop, hit};
 
 /// Injects faults, at most two at a time, until the future is dropped. Some hit the founding.
-pub(super) async fn inject(service: &Service) -> Infallible {
+pub(super) async fn inject(service: &Service) -> ! {
     join(one_by_one(service), one_by_one(service)).await.0
 }
 
-async fn one_by_one(service: &Service) -> Infallible {
+async fn one_by_one(service: &Service) -> ! {
     let world = &service.world;
     let mut rng = service.world.fork_rng();
     let longest_gap = seconds(pick(&mut rng, [4, 15, 60]));

@@ -470,10 +470,7 @@ async fn end(service: &Service, index: usize, order: Order) {
 }
 
 /// Runs `work`, and meanwhile `other`.
-async fn beside<T>(
-    work: impl Future<Output = T>,
-    other: impl Future<Output = std::convert::Infallible>,
-) -> T {
+async fn beside<T>(work: impl Future<Output = T>, other: impl Future<Output = !>) -> T {
     match select(pin!(work), pin!(other)).await {
         Either::Left((result, _)) => result,
         Either::Right((never, _)) => match never {},

@@ -2,7 +2,6 @@
 
 mod whole;
 
-use std::convert::Infallible;
 use std::future::pending;
 use std::net::IpAddr;
 use std::pin::pin;
@@ -50,8 +49,7 @@ struct Program {
 pub(super) fn add_replica(service: &Service) -> usize {
     let index = service.lock().replicas.len();
     let program = Program { service: service.clone(), index };
-    let host =
-        service.world.host(&program.name(), move |ip| program.clone().run(ip).map(Ok::<(), Infallible>));
+    let host = service.world.host(&program.name(), move |ip| program.clone().run(ip).map(Ok::<(), !>));
     let mut replica = Replica::new(host, ReplicaState::default());
     replica.begin_process(service.world.now());
     service.lock().replicas.push(replica);

@@ -2,7 +2,6 @@
 //!
 //! While a request waits, its handler has nothing of the `ServiceHandle`. So only `drain_layer` keeps the service available.
 
-use std::convert::Infallible;
 use std::io;
 use std::net::IpAddr;
 use std::time::Duration;
@@ -79,7 +78,7 @@ impl Uploads {
                 Ok(data) => self.store(&data).await,
                 Err(error) => Err(error.into()),
             });
-            Ok::<_, Infallible>("stored")
+            Ok::<_, !>("stored")
         }))
     }
 

@@ -1,7 +1,6 @@
 //! Connects simulated clients through the remote client protocol.
 
 use std::collections::BTreeSet;
-use std::convert::Infallible;
 use std::future::Future;
 use std::io;
 use std::pin::pin;
@@ -117,8 +116,7 @@ impl Dialler for CheckedDialler {
             let Some(&id) = self.servers.get(server) else { return Dialled::Failed };
             let client_end = self.client_end.clone();
             let open = Box::new(move |request| {
-                let Ok(connection) =
-                    client_end.connect(id, request, |request| Ok::<_, Infallible>(open(request)));
+                let Ok(connection) = client_end.connect(id, request, |request| Ok::<_, !>(open(request)));
                 connection
             });
             Dialled::Greeted { server, open }

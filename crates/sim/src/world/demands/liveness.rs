@@ -419,6 +419,8 @@ impl World {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use bytes::Bytes;
 
     use super::*;
@@ -470,7 +472,7 @@ mod tests {
                 server.isolate();
             }
         });
-        assert!(matches!(outcome, Err(Failure::TooSlow { .. })), "{outcome:?}");
+        assert_matches!(outcome, Err(Failure::TooSlow { .. }));
     }
 
     /// Runs `demand_progress` after a follower has missed `writes` writes. The leader reads the missed entries one at a
@@ -503,7 +505,7 @@ mod tests {
     #[test]
     fn server_that_catches_up_too_slowly_is_reported() {
         let outcome = demand_after_missing(1_000);
-        assert!(matches!(outcome, Err(Failure::TooSlow { .. })), "{outcome:?}");
+        assert_matches!(outcome, Err(Failure::TooSlow { .. }));
     }
 
     #[test]
@@ -514,7 +516,7 @@ mod tests {
             follower(&world).await.pause();
             let started = world.now();
             let outcome = world.demand_progress(&core, LIMIT).await;
-            assert!(matches!(outcome, Err(Failure::TooSlow { .. })), "{outcome:?}");
+            assert_matches!(outcome, Err(Failure::TooSlow { .. }));
             world.now().since(started)
         });
         assert_eq!(took.unwrap().as_secs(), LIMIT.as_secs());
@@ -660,7 +662,7 @@ mod tests {
         let core = all(&world);
         let stuck = world.spawn(std::future::pending());
         let outcome = world.run(world.demand_liveness(&core, vec![stuck], LIMIT)).unwrap();
-        assert!(matches!(outcome, Err(Failure::TooSlow { .. })), "{outcome:?}");
+        assert_matches!(outcome, Err(Failure::TooSlow { .. }));
         world.end();
     }
 }

@@ -1,3 +1,5 @@
+use std::assert_matches;
+
 use quorate::storage::fs::FileSystem as _;
 
 use super::*;
@@ -19,7 +21,7 @@ fn outcome_of(action: impl AsyncFnOnce(&World, &SimServer)) -> Result<(), Failur
 
 #[track_caller]
 fn expect_violation(outcome: Result<(), Failure>) {
-    assert!(matches!(outcome, Err(Failure::Violated { invariant: "NodeRuns", .. })), "{outcome:?}");
+    assert_matches!(outcome, Err(Failure::Violated { invariant: "NodeRuns", .. }));
 }
 
 #[test]

@@ -192,7 +192,7 @@ impl Kerberos {
                 "exceeds the capacity of the replay cache, because there were too many log-ins within five minutes",
             );
         }
-        seen.insert((time, Sha256::digest(authenticator).into())).then_some(()).ok_or("is a replay")
+        seen.insert((time, Sha256::digest(authenticator).into())).ok_or("is a replay")
     }
 
     /// Returns the id for ACLs. Unless a rule shortens it, a client of another realm keeps its whole name, so that it cannot

@@ -1,5 +1,7 @@
 //! Conversations between a client and the server in which all input is valid.
 
+use std::assert_matches;
+
 use bytes::{Bytes, BytesMut};
 
 use crate::record::{
@@ -82,7 +84,7 @@ fn requests_sent_along_with_the_connect_request_wait_for_the_session() {
     assert_eq!(host.events.len(), 1);
     assert!(!host.connection.wants_bytes());
     host.deliver(connected(SESSION, 4_000));
-    assert!(matches!(host.events[1], ConnectionEvent::Request { tag: 0, request: Request::WhoAmI }));
+    assert_matches!(host.events[1], ConnectionEvent::Request { tag: 0, request: Request::WhoAmI });
 }
 
 #[test]

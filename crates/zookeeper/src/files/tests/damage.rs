@@ -1,5 +1,6 @@
 //! Damaged and incomplete directories.
 
+use std::assert_matches;
 use std::fs;
 
 use bytes::{BufMut as _, BytesMut};
@@ -57,7 +58,7 @@ fn damaged_snapshot_is_replaced_by_an_older_one() {
     let bytes = fs::read(&newest).unwrap();
     fs::write(&newest, &bytes[..bytes.len() / 2]).unwrap();
     let loaded = copy.load().unwrap();
-    assert!(matches!(&loaded.damaged_snapshots[..], [ReadError::Damaged { file, .. }] if *file == newest));
+    assert_matches!(&loaded.damaged_snapshots[..], [ReadError::Damaged { file, .. }] if *file == newest);
     assert_eq!(lines(&loaded.database), expected);
 }
 
@@ -72,7 +73,7 @@ fn damaged_snapshot_is_an_error_if_the_log_ends_before_it() {
         fs::remove_file(log).unwrap();
     }
     let error = copy.load().err().unwrap();
-    assert!(matches!(&error, ReadError::Damaged { file, .. } if Some(file) == snapshots.last()), "{error}");
+    assert_matches!(&error, ReadError::Damaged { file, .. } if Some(file) == snapshots.last());
 }
 
 #[test]
@@ -85,7 +86,7 @@ fn log_without_a_header_is_an_error_unless_it_is_empty() {
     bytes[..512].fill(0);
     fs::write(&log, bytes).unwrap();
     let error = copy.load().err().unwrap();
-    assert!(matches!(&error, ReadError::Damaged { file, .. } if *file == log), "{error}");
+    assert_matches!(&error, ReadError::Damaged { file, .. } if *file == log);
 }
 
 #[test]
@@ -94,7 +95,7 @@ fn damaged_snapshot_is_an_error_without_a_digest() {
     let newest = copy.files("snapshot").pop().unwrap();
     fs::write(&newest, "").unwrap();
     let error = copy.load().err().unwrap();
-    assert!(matches!(&error, ReadError::Damaged { file, .. } if *file == newest), "{error}");
+    assert_matches!(&error, ReadError::Damaged { file, .. } if *file == newest);
 }
 
 #[test]
@@ -133,7 +134,7 @@ fn missing_log_is_an_error() {
     let logs = copy.files("log");
     fs::remove_file(&logs[1]).unwrap();
     let error = copy.load().err().unwrap();
-    assert!(matches!(error, ReadError::Missing { .. }), "{error}");
+    assert_matches!(error, ReadError::Missing { .. });
 }
 
 #[test]
@@ -142,5 +143,5 @@ fn foreign_file_is_an_error() {
     let log = copy.files("log").pop().unwrap();
     fs::write(&log, "text that is no log of any server").unwrap();
     let error = copy.load().err().unwrap();
-    assert!(matches!(&error, ReadError::Damaged { offset: 0, .. }), "{error}");
+    assert_matches!(&error, ReadError::Damaged { offset: 0, .. });
 }

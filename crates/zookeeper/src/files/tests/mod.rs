@@ -75,7 +75,7 @@ fn lines(database: &Database) -> BTreeMap<String, String> {
             stat.cversion * 2 - children,
             stat.aversion,
             owner.as_u64(),
-            node.data.as_ref().map_or(0, |data| data.len()),
+            node.data.as_ref().map_or_default(|data| data.len()),
             stat.pzxid.as_u64(),
             acl.collect::<String>(),
         );

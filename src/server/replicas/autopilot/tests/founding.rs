@@ -1,3 +1,4 @@
+use std::assert_matches;
 use std::time::Duration;
 
 use super::super::record::State;
@@ -202,7 +203,7 @@ fn exactly_one_of_two_copies_that_start_together_stops() {
         net.start(0);
         net.run(5 * SECOND);
         let halted: Vec<_> = net.replicas.iter().filter_map(|replica| replica.halted.as_ref()).collect();
-        assert!(matches!(halted[..], [ReplicaError::Copied(_)]), "seed {seed}: {halted:?}");
+        assert_matches!(halted[..], [ReplicaError::Copied(_)], "seed {seed}: {halted:?}");
         // Its supervisor starts it again.
         let stays = usize::from(net.replicas[0].halted.is_some());
         net.start(1 - stays);

@@ -1,5 +1,6 @@
 //! Which membership changes the leader requests over time, and what it reports.
 
+use std::assert_matches;
 use std::collections::BTreeSet;
 
 use super::super::attendance::Absences;
@@ -151,7 +152,7 @@ fn promotion_of_an_observer_that_has_disconnected_is_cancelled() {
     let rules = Some(leading.rules.clone());
     let stored = Stored { members, version: view.version, rules, rules_version: Some(0) };
     let decision = leading.leader.handle_stored(leading.scene.roster(Announcement::default()), Some(stored));
-    assert!(matches!(decision.write, Some(Output::ChangeMembers(members, _)) if members == list("VVVo")));
+    assert_matches!(decision.write, Some(Output::ChangeMembers(members, _)) if members == list("VVVo"));
 }
 
 #[test]

@@ -102,7 +102,7 @@ impl ReferenceTree {
 fn size(found: &ReadResult) -> usize {
     let list = |lengths: &mut dyn Iterator<Item = usize>| lengths.map(|length| length + 16).sum::<usize>();
     match found {
-        ReadResult::Data { data, .. } => data.as_ref().map_or(0, |data| data.len()),
+        ReadResult::Data { data, .. } => data.as_ref().map_or_default(|data| data.len()),
         ReadResult::Children { names, .. } => list(&mut names.iter().map(str::len)),
         ReadResult::ChildrenPage { names, .. } => list(&mut names.iter().map(|name| name.len())),
         ReadResult::Acl { acl, .. } => {

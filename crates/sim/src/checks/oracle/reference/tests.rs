@@ -1,3 +1,4 @@
+use std::assert_matches;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -107,7 +108,7 @@ fn resent_write_gets_its_first_answer() {
     reference.add(zxid(5), &numbered(7, Txn::Repeated)).unwrap();
     let outcome = |counter| reference.at(zxid(counter)).unwrap().outcome.clone().unwrap();
     assert_eq!(outcome(3), outcome(5));
-    assert!(matches!(outcome(5), Ok(WriteResult::Created { .. })));
+    assert_matches!(outcome(5), Ok(WriteResult::Created { .. }));
 }
 
 #[test]

@@ -147,7 +147,7 @@ impl ReferenceTree {
         if path == "/" {
             let index = self.populations.partition_point(|(since, _)| *since <= zxid).checked_sub(1);
             let all = index.and_then(|index| self.populations.get(index));
-            return all.map_or(0, |(_, all)| all.saturating_sub(1));
+            return all.map_or_default(|(_, all)| all.saturating_sub(1));
         }
         self.below(path).filter(|below| self.at(below, zxid).is_some()).count()
     }
@@ -424,5 +424,5 @@ fn split(path: &str) -> Option<(&str, &str)> {
 }
 
 fn length(data: Option<&Bytes>) -> i32 {
-    data.map_or(0, |data| i32::try_from(data.len()).unwrap_or(i32::MAX))
+    data.map_or_default(|data| i32::try_from(data.len()).unwrap_or(i32::MAX))
 }

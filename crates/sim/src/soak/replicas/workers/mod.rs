@@ -20,7 +20,6 @@ mod resolver;
 mod rival;
 mod worker;
 
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -61,7 +60,7 @@ impl Workers {
         if !all.workers.is_empty() {
             let service = service.clone();
             let locks: Vec<_> = all.workers.iter().map(|(worker, _)| worker.lock.clone()).collect();
-            let main = move |_| rival::run(service.clone(), locks.clone()).map(Ok::<(), Infallible>);
+            let main = move |_| rival::run(service.clone(), locks.clone()).map(Ok::<(), !>);
             all.rival = Some(all.service.world.host("rival", main));
             all.service.world.spawn(all.clone().supervise());
         }
@@ -111,7 +110,7 @@ fn start_worker(service: &Service, number: usize, profile: Profile) -> (Arc<Work
     let gateway = move |network| -> Arc<dyn StreamNetwork> {
         Arc::new(Gateway { worker: Arc::clone(&for_gateway), network })
     };
-    let main = move |_| Arc::clone(&for_main).run().map(Ok::<(), Infallible>);
+    let main = move |_| Arc::clone(&for_main).run().map(Ok::<(), !>);
     (worker, service.world.host_behind(&format!("worker-{number}"), Arc::new(gateway), main))
 }
 

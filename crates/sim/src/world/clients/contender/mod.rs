@@ -227,6 +227,8 @@ fn unless_busy<G>(acquired: Result<G, RecipeError>) -> Result<Option<G>, RecipeE
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
     use crate::Fault;
 
@@ -275,7 +277,7 @@ mod tests {
                 }
                 world.apply(Fault::Contend(newcomer, recipe, Duration::from_secs(8)));
             });
-            assert!(matches!(found, Err(Failure::Violated { invariant: "OneHolder", .. })), "{found:?}");
+            assert_matches!(found, Err(Failure::Violated { invariant: "OneHolder", .. }));
         }
     }
 
@@ -285,6 +287,6 @@ mod tests {
             let items = &world.inner().queue_items;
             items.put(items.new_item());
         });
-        assert!(matches!(found, Err(Failure::Violated { invariant: "QueueItems", .. })), "{found:?}");
+        assert_matches!(found, Err(Failure::Violated { invariant: "QueueItems", .. }));
     }
 }
