@@ -121,8 +121,7 @@ impl BackupSchedule {
             Err(BackupError::Stopped(_)) => return None,
             Err(error) => {
                 let pause = RETRY_INTERVAL.min(interval);
-                let text = humantime::format_duration(pause);
-                tracing::error!("the scheduled backup has failed: {error}; trying again in {text}");
+                tracing::error!("the scheduled backup has failed: {error}; trying again in {pause:?}");
                 state.backups.lock().failures += 1;
                 return Some(pause);
             }

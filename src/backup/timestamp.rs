@@ -1,34 +1,48 @@
 //! The times in the names and descriptions of backups. All are in UTC.
 
-use std::time::{Duration, SystemTime};
+use jiff::Timestamp;
 
 use crate::types::WallTime;
 
-/// The last second that RFC 3339 can express.
-const END_OF_YEAR_9999: i64 = 253_402_300_799;
+const COMPACT: &str = "%Y%m%dT%H%M%SZ";
 
 /// Formats a time like `2025-01-31 23:59:59 UTC`.
 pub(super) fn readable(time: WallTime) -> String {
-    rfc_3339(time).replace('T', " ").replace('Z', " UTC")
+    timestamp(time).strftime("%Y-%m-%d %H:%M:%S UTC").to_string()
 }
 
 /// Formats a time like `20250131T235959Z`.
 pub(super) fn compact(time: WallTime) -> String {
-    rfc_3339(time).replace(['-', ':'], "")
+    timestamp(time).strftime(COMPACT).to_string()
 }
 
 /// Parses the result of [`compact`].
 #[cfg(feature = "tokio-no-provider")]
 pub(super) fn parse_compact(text: &str) -> Option<WallTime> {
-    let year = text.get(..4)?;
-    let month = text.get(4..6)?;
-    let day_and_hour = text.get(6..11)?;
-    let long = format!("{year}-{month}-{day_and_hour}:{}:{}", text.get(11..13)?, text.get(13..)?);
-    let since_1970 = humantime::parse_rfc3339(&long).ok()?.duration_since(SystemTime::UNIX_EPOCH).ok()?;
-    Some(WallTime::from_millis(since_1970.as_millis().try_into().ok()?)).filter(|time| compact(*time) == text)
+    let parsed = jiff::civil::DateTime::strptime(COMPACT, text).ok()?;
+    let parsed = jiff::tz::Offset::UTC.to_timestamp(parsed).ok()?;
+    Some(WallTime::from_millis(parsed.as_millisecond())).filter(|time| compact(*time) == text)
 }
 
-fn rfc_3339(time: WallTime) -> String {
-    let seconds = (time.as_millis() / 1_000).clamp(0, END_OF_YEAR_9999).unsigned_abs();
-    humantime::format_rfc3339_seconds(SystemTime::UNIX_EPOCH + Duration::from_secs(seconds)).to_string()
+/// Clamps a time to the years from 1970 to 9999.
+fn timestamp(time: WallTime) -> Timestamp {
+    Timestamp::from_millisecond(time.as_millis().max(0)).unwrap_or(Timestamp::MAX)
+}
+
+#[cfg(all(test, feature = "tokio-no-provider"))]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn names_of_backups_keep_their_form_and_only_that_form_is_parsed() {
+        let time = WallTime::from_millis(1_738_367_999_000);
+        assert_eq!(compact(time), "20250131T235959Z");
+        assert_eq!(readable(time), "2025-01-31 23:59:59 UTC");
+        assert_eq!(parse_compact("20250131T235959Z"), Some(time));
+        for other in ["20250231T235959Z", "2025131T235959Z", "20250131T235959Z.part", ""] {
+            assert_eq!(parse_compact(other), None, "{other}");
+        }
+        assert_eq!(compact(WallTime::from_millis(-1)), "19700101T000000Z");
+        assert!(compact(WallTime::from_millis(i64::MAX)).starts_with("9999"));
+    }
 }

@@ -11,6 +11,7 @@ use quorate::storage::RecoveryPolicy;
 pub(crate) mod duration {
     use std::time::Duration;
 
+    use jiff::fmt::friendly::SpanParser;
     use serde::de::Error as _;
     use serde::{Deserialize, Deserializer, Serializer};
 
@@ -19,7 +20,7 @@ pub(crate) mod duration {
     }
 
     pub(crate) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Duration, D::Error> {
-        humantime::parse_duration(&String::deserialize(deserializer)?).map_err(D::Error::custom)
+        SpanParser::new().parse_unsigned_duration(String::deserialize(deserializer)?).map_err(D::Error::custom)
     }
 }
 
