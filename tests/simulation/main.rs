@@ -8,7 +8,6 @@
 )]
 
 mod chaos;
-mod damaged_files;
 mod file_storage;
 mod hosts;
 mod model;

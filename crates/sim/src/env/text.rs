@@ -20,7 +20,9 @@ pub(crate) mod duration {
     }
 
     pub(crate) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Duration, D::Error> {
-        SpanParser::new().parse_unsigned_duration(String::deserialize(deserializer)?).map_err(D::Error::custom)
+        SpanParser::new()
+            .parse_unsigned_duration(String::deserialize(deserializer)?)
+            .map_err(D::Error::custom)
     }
 }
 

@@ -28,16 +28,9 @@ const RECOVERY_LIMIT: Duration = Duration::from_secs(60);
 const STEADY_TIME: Duration = Duration::from_secs(3);
 
 impl Swarm {
-    /// Runs the world of bare `Consensus` servers that this seed draws. Of the swarm's fields, `keep` and `fault_duration` apply.
-    #[must_use]
-    pub fn run_consensus(&self, seed: u64) -> SwarmReport {
-        self.run_consensus_on(seed, LinkFaults::default())
-    }
-
-    /// Like [`run_consensus`](Self::run_consensus), with faults of all links that are never healed. Only for quorate's own soak.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn run_consensus_on(&self, seed: u64, links: LinkFaults) -> SwarmReport {
+    /// Runs the world of bare `Consensus` servers that this seed draws, with faults of all links that are never healed. Of the swarm's
+    /// fields, `keep` and `fault_duration` apply.
+    pub(super) fn run_consensus_on(&self, seed: u64, links: LinkFaults) -> SwarmReport {
         let mut drawn = draw_config(&mut SeededRng::seed_from_u64(seed ^ 0x436f_6e73_656e_7375));
         if links != LinkFaults::default() {
             // A write that takes over a second interrupts its server on any network.

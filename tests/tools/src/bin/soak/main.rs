@@ -2,13 +2,8 @@
 //! `--help` describes the flags.
 
 mod evidence;
-mod files;
 mod fresh;
-mod links;
-mod networks;
 mod options;
-mod replays;
-mod story;
 mod totals;
 mod units;
 mod workers;
@@ -62,7 +57,8 @@ fn main() -> ExitCode {
                         break;
                     }
                     let case = planned.clone().unwrap_or_else(|| {
-                        replays::add(networks::add(swarm.case(options.first() + index))).with_drawn_settings()
+                        let case = swarm.case(options.first() + index);
+                        case.with_drawn_network().with_drawn_replays().with_drawn_settings()
                     });
                     if options.stress.is_some() && case.stress != options.stress {
                         continue;

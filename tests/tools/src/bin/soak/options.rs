@@ -159,10 +159,10 @@ impl Options {
             Worlds::Replicas => Some(("replicas", Swarm::run_replicas)),
             Worlds::Operations => Some(("operations", Swarm::run_operations)),
             Worlds::Machines => Some(("machines", Swarm::run_rollout)),
-            Worlds::Consensus => Some(("consensus", super::networks::run_consensus)),
-            Worlds::Links => Some(("links", super::links::run)),
-            Worlds::Networks => Some(("networks", super::networks::run)),
-            Worlds::Files => Some(("files", super::files::run)),
+            Worlds::Consensus => Some(("consensus", Swarm::run_consensus)),
+            Worlds::Links => Some(("links", Swarm::run_links)),
+            Worlds::Networks => Some(("networks", Swarm::run_networks)),
+            Worlds::Files => Some(("files", Swarm::run_files)),
         }
     }
 }

@@ -1,14 +1,12 @@
 //! Each file of a server with each fault. The soak's mode `files` draws further setups and positions.
 
-mod trial;
-
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use quorate::storage::RecoveryPolicy;
-use quorate_sim::{World, WorldConfig};
 
-use trial::{Damage, Fault, Outcome, Past, Settings, Setup, Stop};
+use super::trial::{Damage, Outcome, Past, Settings, Setup, Stop, StorageFault};
+use crate::{World, WorldConfig};
 
 const DAMAGES: [Damage; 12] = [
     Damage::Removed,
@@ -44,8 +42,9 @@ fn outcomes(is_alone: bool, stop: Stop) -> BTreeSet<Outcome> {
         let mut outcomes = BTreeSet::new();
         for setup in [young, purged] {
             let past = Past::write(&world, setup).await.unwrap();
-            let of_files = past.files.keys().flat_map(|name| DAMAGES.map(|it| Fault::File(name.clone(), it)));
-            for fault in of_files.chain([Fault::ShortScan, Fault::MissingEndOfEpoch]) {
+            let of_files =
+                past.files.keys().flat_map(|name| DAMAGES.map(|it| StorageFault::File(name.clone(), it)));
+            for fault in of_files.chain([StorageFault::ShortScan, StorageFault::MissingEndOfEpoch]) {
                 let outcome = past.restart_with(&fault).await;
                 outcomes.insert(outcome.unwrap_or_else(|what| panic!("{setup:?}, {fault:?}: {what}")));
             }

@@ -8,9 +8,9 @@ use quorate::client::{Client, ClientOptions};
 use quorate::peer::{Ensemble, MemberChange};
 use quorate::types::Identity;
 use quorate::{SeededRng, ServerId};
-use quorate_sim::{Actor, CoveragePoint, Failure, LinkFaults, Rate, SimServer, World};
 
 use super::{HEARTBEAT, SNAPSHOT_EVERY};
+use crate::{Actor, CoveragePoint, Failure, LinkFaults, Rate, SimServer, World};
 
 /// How many writes a client makes in a row.
 const WRITES: u32 = 20;

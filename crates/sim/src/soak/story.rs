@@ -4,10 +4,11 @@ use std::any::Any;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use quorate::Time;
-use quorate_sim::{Failure, RegisterCounters, SwarmReport, World};
+
+use crate::{Failure, RegisterCounters, SwarmReport, World};
 
 /// Runs `check`, and ends the world. `servers` are the numbers of voters and of observers.
-pub fn run(
+pub(super) fn run(
     world: &World,
     servers: (u64, u64),
     check: impl Future<Output = Result<(), Failure>>,

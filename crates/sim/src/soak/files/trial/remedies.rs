@@ -1,8 +1,7 @@
 //! A server that waits names the cause, and a remedy that works.
 
-use quorate_sim::{WorldConfig, check_with};
-
 use super::*;
+use crate::{WorldConfig, check_with};
 
 const WAIT: Duration = Duration::from_secs(12);
 
@@ -75,7 +74,7 @@ fn lone_server_names_its_damaged_last_record_and_advises_no_formatting() {
 #[test]
 fn storage_that_contradicts_itself_gets_the_blame() {
     check(Setup { is_alone: true, ..YOUNG }, async |_, _, mut servers| {
-        servers.start(VICTIM, Some(&Fault::ShortScan)).unwrap();
+        servers.start(VICTIM, Some(&StorageFault::ShortScan)).unwrap();
         assert_eq!(servers.notes(&[VICTIM], WAIT).await, None);
         assert!(servers.problems(VICTIM).await.contains("the storage is at fault"));
     });

@@ -9,11 +9,11 @@ use std::time::Duration;
 
 use quorate::client::ClientOptions;
 use quorate::{SeededRng, ServerId, Time};
-use quorate_sim::{
-    Failure, Fault, Impairment, Latency, LinkFaults, Rate, SimServer, Swarm, SwarmReport, World, WorldConfig,
-};
 
 use super::story;
+use crate::{
+    Failure, Fault, Impairment, Latency, LinkFaults, Rate, SimServer, Swarm, SwarmReport, World, WorldConfig,
+};
 
 /// A write that takes longer than the sync timeout is an outage, from its start.
 const SLOW_WRITE: Duration = Duration::from_secs(1);
@@ -32,21 +32,24 @@ const STABLE_TIME: Duration = Duration::from_secs(40);
 
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(250);
 
-/// Runs the world of this seed.
-pub fn run(swarm: &Swarm, seed: u64) -> SwarmReport {
-    let mut rng = SeededRng::seed_from_u64(seed ^ 0x4c69_6e6b_7300_0000);
-    let voters = if rng.chance(1, 2) { 3 } else { 5 };
-    let observers = rng.below(2);
-    let config = WorldConfig {
-        voters,
-        observers,
-        disk_latency: Latency::fixed(Duration::from_micros(500)),
-        time_limit: Duration::from_secs(600),
-        keep: swarm.keep,
-        ..WorldConfig::default()
-    };
-    let world = World::with(seed, config);
-    story::run(&world, (voters, observers), check(&world, &mut rng, voters))
+impl Swarm {
+    /// Runs the world of this seed.
+    #[must_use]
+    pub fn run_links(&self, seed: u64) -> SwarmReport {
+        let mut rng = SeededRng::seed_from_u64(seed ^ 0x4c69_6e6b_7300_0000);
+        let voters = if rng.chance(1, 2) { 3 } else { 5 };
+        let observers = rng.below(2);
+        let config = WorldConfig {
+            voters,
+            observers,
+            disk_latency: Latency::fixed(Duration::from_micros(500)),
+            time_limit: Duration::from_secs(600),
+            keep: self.keep,
+            ..WorldConfig::default()
+        };
+        let world = World::with(seed, config);
+        story::run(&world, (voters, observers), check(&world, &mut rng, voters))
+    }
 }
 
 async fn check(world: &World, rng: &mut SeededRng, voters: u64) -> Result<(), Failure> {

@@ -11,10 +11,10 @@ use quorate::node::NodeError;
 use quorate::peer::{Ensemble, PeerConfig};
 use quorate::storage::{FileStorage, FileStorageOptions, IfEmpty};
 use quorate::{Client, ClusterId, Node, SeededRng, ServerId};
-use quorate_sim::World;
 
-use super::faults::{Directory, Fault, Image};
+use super::faults::{Directory, Image, StorageFault};
 use super::{HOLDER, STALE, Setup, Stop, VICTIM};
+use crate::World;
 
 const CLUSTER: ClusterId = ClusterId::new(1);
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
@@ -69,7 +69,7 @@ impl Servers {
     }
 
     /// Starts a server, if it is a member.
-    pub(super) fn start(&mut self, server: ServerId, fault: Option<&Fault>) -> Result<(), String> {
+    pub(super) fn start(&mut self, server: ServerId, fault: Option<&StorageFault>) -> Result<(), String> {
         let Some(directory) = self.directories.get_mut(&server) else { return Ok(()) };
         *directory = Directory::new(&directory.files(), fault);
         let files = FileStorage::open_inline(Arc::new(directory.clone()), self.setup.options(server))

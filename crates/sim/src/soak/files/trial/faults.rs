@@ -8,15 +8,16 @@ use quorate::Zxid;
 use quorate::storage::fs::{DirLock, File, FileSystem};
 use quorate::storage::{FileStorage, Storage, StorageError};
 use quorate::types::{LogEntry, Recovered, SnapshotChunk, WriteBatch};
-use quorate_sim::disk::SimDisk;
+
+use crate::disk::SimDisk;
 
 /// The files of a directory.
-pub type Image = BTreeMap<String, Vec<u8>>;
+pub(in super::super) type Image = BTreeMap<String, Vec<u8>>;
 
 const BLOCK_LEN: usize = 4_096;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Fault {
+pub(in super::super) enum StorageFault {
     File(String, Damage),
     /// A custom storage returns only the first half of its log at the start.
     ShortScan,
@@ -26,7 +27,7 @@ pub enum Fault {
 
 /// What happens to a file. A position is in thousandths of the bytes that it uses.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Damage {
+pub(in super::super) enum Damage {
     Removed,
     CutAt(usize),
     BlockZeroedAt(usize),
@@ -35,7 +36,7 @@ pub enum Damage {
     Unreadable,
 }
 
-impl Fault {
+impl StorageFault {
     pub(super) fn apply(&self, files: &Image, older: &[Image]) -> Image {
         let mut files = files.clone();
         let Self::File(name, damage) = self else { return files };
@@ -122,13 +123,15 @@ pub(super) struct Directory {
 }
 
 impl Directory {
-    pub(super) fn new(files: &Image, fault: Option<&Fault>) -> Self {
+    pub(super) fn new(files: &Image, fault: Option<&StorageFault>) -> Self {
         let disk = SimDisk::new();
         for (name, bytes) in files.iter() {
             disk.put_file(name, bytes);
         }
         match fault {
-            Some(Fault::File(name, Damage::Unreadable)) => Self { disk, unreadable: Some(name.clone()) },
+            Some(StorageFault::File(name, Damage::Unreadable)) => {
+                Self { disk, unreadable: Some(name.clone()) }
+            }
             _ => Self { disk, unreadable: None },
         }
     }
@@ -199,13 +202,13 @@ impl File for UnreadableFile {
 }
 
 /// A custom storage with a fault. It also keeps no record of acknowledgements.
-struct WrongStorage(FileStorage, Fault);
+struct WrongStorage(FileStorage, StorageFault);
 
 #[async_trait]
 impl Storage for WrongStorage {
     async fn recover(&self) -> Result<Recovered, StorageError> {
         let mut found = self.0.recover().await?;
-        if self.1 == Fault::ShortScan {
+        if self.1 == StorageFault::ShortScan {
             found.epoch_ends.clear();
             found.log = self.0.read_log(found.prev_log_zxid(), usize::MAX).await?;
             // The loss of entries after the stored commit point would contradict nothing.
@@ -225,7 +228,7 @@ impl Storage for WrongStorage {
         let mut entries = self.0.read_log(after, limit).await?;
         let of_first_epoch = entries.chunk_by(|one, next| one.zxid.epoch() == next.zxid.epoch()).next();
         if let Some(end) = of_first_epoch.map(<[_]>::len).filter(|end| *end < entries.len())
-            && self.1 == Fault::MissingEndOfEpoch
+            && self.1 == StorageFault::MissingEndOfEpoch
         {
             entries.drain(end.saturating_sub(3)..end);
         }

@@ -1,4 +1,4 @@
-//! Gives the storage of one stopped server one fault, and starts it in the most dangerous order. The soak uses these files too.
+//! Gives the storage of one stopped server one fault, and starts it in the most dangerous order.
 //!
 //! With three voters, the *stale* one has missed the last writes. Only the *victim* and the *holder* have them. The victim and the
 //! stale server start first, and the holder only if those two do not serve.
@@ -16,12 +16,12 @@ use quorate::backup::Survivor;
 use quorate::node::NodeError;
 use quorate::storage::{RecoveryPolicy, StorageError};
 use quorate::{ServerId, Zxid};
-use quorate_sim::World;
 
-pub use self::faults::{Damage, Fault, Image};
+pub(super) use self::faults::{Damage, Image, StorageFault};
 use self::faults::{Directory, is_needed, last_intact};
 use self::servers::Servers;
-pub use self::settings::Settings;
+pub(super) use self::settings::Settings;
+use crate::World;
 
 const VICTIM: ServerId = ServerId::new(1);
 const STALE: ServerId = ServerId::new(2);
@@ -34,22 +34,22 @@ const RECORD_DELAY: Duration = Duration::from_millis(1_500);
 
 /// The servers of a trial, and what they write.
 #[derive(Clone, Copy, Debug)]
-pub struct Setup {
+pub(super) struct Setup {
     /// Whether the victim is the only server.
-    pub is_alone: bool,
-    pub stop: Stop,
-    pub policy: RecoveryPolicy,
-    pub segment_len: u64,
-    pub snapshot_every: u64,
+    pub(super) is_alone: bool,
+    pub(super) stop: Stop,
+    pub(super) policy: RecoveryPolicy,
+    pub(super) segment_len: u64,
+    pub(super) snapshot_every: u64,
     /// How many notes are written in the first epoch, and how many after the stale server has stopped.
-    pub notes: [usize; 2],
+    pub(super) notes: [usize; 2],
     /// The settings of the victim, the stale server and the holder.
-    pub settings: [Settings; 3],
+    pub(super) settings: [Settings; 3],
 }
 
 /// How the servers end before the fault.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Stop {
+pub(super) enum Stop {
     KilledBusy,
     KilledIdle,
     Clean,
@@ -57,7 +57,7 @@ pub enum Stop {
 
 /// What a fault has led to.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub enum Outcome {
+pub(super) enum Outcome {
     /// The victim serves all notes, perhaps only with the holder's help.
     Whole,
     /// The victim stops with an error, or never serves.
@@ -67,11 +67,11 @@ pub enum Outcome {
 }
 
 /// The directories of stopped servers.
-pub struct Past {
+pub(super) struct Past {
     setup: Setup,
     servers: Servers,
     /// The files of the victim.
-    pub files: Image,
+    pub(super) files: Image,
     /// Earlier versions of them, oldest first.
     older: Vec<Image>,
     /// How many notes were acknowledged, and how many of them at least `RECORD_DELAY` before the stop.
@@ -81,7 +81,7 @@ pub struct Past {
 
 impl Past {
     /// Writes notes in two epochs, and stops the servers.
-    pub async fn write(world: &World, setup: Setup) -> Result<Self, String> {
+    pub(super) async fn write(world: &World, setup: Setup) -> Result<Self, String> {
         let mut servers = Servers::format(world, setup)?;
         let (mut times, mut older) = (Vec::new(), Vec::new());
         let mut write = async |servers: &Servers, count| {
@@ -113,7 +113,7 @@ impl Past {
     }
 
     /// Starts copies of the servers, with this fault of the victim. Returns an error if a promise is broken.
-    pub async fn restart_with(&self, fault: &Fault) -> Result<Outcome, String> {
+    pub(super) async fn restart_with(&self, fault: &StorageFault) -> Result<Outcome, String> {
         let mut servers = self.servers.copy();
         let damaged = fault.apply(&self.files, &self.older);
         servers.set_files(VICTIM, &damaged);
@@ -123,7 +123,12 @@ impl Past {
         outcome
     }
 
-    async fn watch(&self, servers: &mut Servers, fault: &Fault, damaged: &Image) -> Result<Outcome, String> {
+    async fn watch(
+        &self,
+        servers: &mut Servers,
+        fault: &StorageFault,
+        damaged: &Image,
+    ) -> Result<Outcome, String> {
         servers.start(STALE, None)?;
         if let Some(found) = servers.notes(&[VICTIM, STALE], Duration::from_secs(5)).await
             && found < self.notes
@@ -156,7 +161,7 @@ impl Past {
         self.check_rescue(fault, damaged).map(|()| Outcome::Refuses)
     }
 
-    fn excuse_loss(&self, found: usize, fault: &Fault) -> Result<Outcome, String> {
+    fn excuse_loss(&self, found: usize, fault: &StorageFault) -> Result<Outcome, String> {
         if fault.shortens_log(&self.files) && found >= self.settled_notes {
             return Ok(Outcome::LosesLastSecond);
         }
@@ -164,8 +169,8 @@ impl Past {
     }
 
     /// Checks that a rescue gets all that the intact files contain.
-    fn check_rescue(&self, fault: &Fault, damaged: &Image) -> Result<(), String> {
-        let Fault::File(name, damage) = fault else { return Ok(()) };
+    fn check_rescue(&self, fault: &StorageFault, damaged: &Image) -> Result<(), String> {
+        let StorageFault::File(name, damage) = fault else { return Ok(()) };
         let rescue = |files: &Image, fault| {
             let survivor =
                 Survivor::open(Arc::new(Directory::new(files, fault)), &self.setup.options(VICTIM));
@@ -173,7 +178,7 @@ impl Past {
         };
         let rescued = if *damage == Damage::Unreadable && is_needed(&self.files, name) {
             // The error names the file, and the operator moves it away.
-            rescue(&Fault::File(name.clone(), Damage::Removed).apply(damaged, &[]), None)
+            rescue(&StorageFault::File(name.clone(), Damage::Removed).apply(damaged, &[]), None)
         } else {
             rescue(damaged, Some(fault))
         };

@@ -7,19 +7,20 @@ use bytes::Bytes;
 use quorate::Zxid;
 use quorate::storage::{Storage, StorageError};
 use quorate::types::{LogEntry, Recovered, SnapshotChunk, WriteBatch};
-use quorate_sim::World;
+
+use crate::World;
 
 /// What distinguishes one server of a trial from the others.
 #[derive(Clone, Copy, Debug)]
-pub struct Settings {
-    pub keeps_clients: bool,
-    pub answers_before_local_sync: bool,
+pub(in super::super) struct Settings {
+    pub(in super::super) keeps_clients: bool,
+    pub(in super::super) answers_before_local_sync: bool,
     /// How long its disk takes to write a batch.
-    pub sync_time: Duration,
+    pub(in super::super) sync_time: Duration,
 }
 
 impl Settings {
-    pub const DEFAULT: Self =
+    pub(in super::super) const DEFAULT: Self =
         Self { keeps_clients: false, answers_before_local_sync: false, sync_time: Duration::ZERO };
 
     /// Returns `storage`, on a slow disk if the server has one.
