@@ -34,7 +34,6 @@ stage_python() {
 # licences, bans and sources (deny.toml); no async runtime in the default features
 stage_dependencies() {
     need_prebuilt_cargo_program cargo-deny 0.19.0
-    # `cargo deny check advisories` is left out: it downloads its database.
     step cargo deny --workspace --all-features --locked check --hide-inclusion-graph bans licenses sources
     local features tree
     for features in "" --no-default-features; do
@@ -49,6 +48,13 @@ stage_dependencies() {
         echo "the feature http-no-provider turns on a crypto provider" >&2
         exit 1
     fi
+}
+
+# no dependency has an advisory of RustSec, except those that deny.toml explains
+stage_advisories() {
+    need_prebuilt_cargo_program cargo-deny 0.19.0
+    step timeout 120 cargo deny fetch db || { skip "RustSec's advisories (their database cannot be downloaded)"; return; }
+    step cargo deny --workspace --all-features --locked check --disable-fetch --hide-inclusion-graph advisories
 }
 
 # clippy, with warnings denied
