@@ -1,4 +1,7 @@
-//! A variant of the `zab` and `peer` benches for a machine that is busy with other work: `cargo bench --bench figures`.
+//! How fast three servers on one thread commit when disks and network take no time: `cargo bench --bench figures`.
+//!
+//! The `zab` cases measure the protocol alone. The `peer` cases measure a client's request until its response, through ZAB, tree,
+//! sessions and watches. Each write has 100 bytes.
 //!
 //! The cases take turns in many short rounds. Each round is measured in processor time of its thread, so that neither
 //! a preemption nor a change of the load affects only one case. The output shows the fastest round and the first

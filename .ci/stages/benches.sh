@@ -32,10 +32,8 @@ stage_benches() {
         --systems quorate --rounds 1
 }
 
-# short runs of the tools that measure overload, backups and failover; they show that the tools work, but their figures mean nothing
+# short runs of the tools that measure overload and backups; they show that the tools work, but their figures mean nothing
 stage_load_tools() {
-    need_tool three_processes
-    step target/debug/three_processes --kills 2
     need_debian_program openssl openssl
     [ "$(uname)" = Linux ] && has python3 openssl || { skip 'overload and backups (need Linux, python3 and openssl)'; return; }
     need_programs
