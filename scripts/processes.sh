@@ -14,6 +14,4 @@ if [[ " $* " != *" --program "* ]]; then
     cargo build --manifest-path "$root/Cargo.toml" --target-dir "$root/target" -p quorate-server --locked
     set -- --program "$root/target/debug/quorate" "$@"
 fi
-# This directory already has many of the dependencies, from tests/interop/rust-clients.
-exec cargo run --manifest-path "$root/tests/processes/Cargo.toml" --target-dir "$root/target/rust-clients" --locked -- \
-    --keep "$root/target/failed-runs" "$@"
+exec cargo run --manifest-path "$root/tests/processes/Cargo.toml" --locked -- --keep "$root/target/failed-runs" "$@"

@@ -23,7 +23,7 @@ wasm() {
 macos() {
     # Nothing is linked, so the C code of ring and mimalloc need not be compiled.
     CC_aarch64_apple_darwin=true CXX_aarch64_apple_darwin=true AR_aarch64_apple_darwin=true \
-        cargo check --locked --ignore-rust-version --workspace --exclude features-bench --all-features --lib --bins --tests --examples --target aarch64-apple-darwin
+        cargo check --locked --ignore-rust-version --workspace --all-features --lib --bins --tests --examples --target aarch64-apple-darwin
 }
 
 windows() {

@@ -1,6 +1,6 @@
 # Stages that keep the measuring tools working.
 
-# the benchmarks outside the workspace compile; short runs show that benchmarks work, but their figures mean nothing
+# the benchmarks of the outer workspace compile; short runs show that benchmarks work, but their figures mean nothing
 stage_benches() {
     # These drive a peer by hand. A change of the peer can break them.
     step cargo test --features http --locked --bench pause --bench scale --bench steps
@@ -10,23 +10,21 @@ stage_benches() {
     step target/debug/fleet 10
     [ "$(uname)" = Linux ] || { skip 'the benchmarks with real servers (need Linux)'; return; }
     step cargo test --features http --locked --bench embedded --bench remote_clients --bench shards
-    need_rust_components
     need_programs
-    local package
-    for package in benches/*/Cargo.toml; do
-        step cargo clippy --manifest-path "$package" --target-dir target/benches --locked -- -D warnings
-    done
-    local bench=(--manifest-path benches/ensemble/Cargo.toml --target-dir target/benches --locked)
-    step cargo run "${bench[@]}" -- --program target/debug/quorate --systems quorate --rounds 1 --seconds 0.2 --warm-up 0 \
-        --keys 2000 --clients 3 --rate 500 --plot target/benches/smoke.svg \
+    # hiqlite links SQLite.
+    need_debian_program /usr/include/sqlite3.h libsqlite3-dev
+    # One build for all, so that they share their dependencies.
+    with_clippy cargo build --manifest-path outer/Cargo.toml --package '*-bench' --locked
+    local built=outer/target/debug
+    step $built/ensemble-bench --program target/debug/quorate --systems quorate --rounds 1 --seconds 0.2 --warm-up 0 \
+        --keys 2000 --clients 3 --rate 500 --plot outer/target/smoke.svg \
         --workloads one-write,set,set-1k,get,mix,p99,slow,far,create,ycsb-a,ycsb-b,ycsb-c,restart
-    step cargo run "${bench[@]}" -- large --program target/debug/quorate --nodes 2000 --observers 1 --watchers 600
-    step cargo run -p features-bench --locked -- --systems remote,embedded --callers 3 --rounds 1 --seconds 0.02 --nodes 100 --program target/debug/quorate
+    step $built/ensemble-bench large --program target/debug/quorate --nodes 2000 --observers 1 --watchers 600
+    step $built/features-bench --systems remote,embedded --callers 3 --rounds 1 --seconds 0.02 --nodes 100 --program target/debug/quorate
     need_debian_program pg_ctlcluster postgresql
     local systems=postgresql,quorate
     has pg_ctlcluster || { skip "the queue's comparison with PostgreSQL (needs its server)"; systems=quorate; }
-    step cargo run --manifest-path benches/queue/Cargo.toml --target-dir target/benches --locked -- --systems $systems \
-        --beside again=target/benches/debug/queue-bench --handlers 3 --depth 100 --rounds 1
+    step $built/queue-bench --systems $systems --beside again=$built/queue-bench --handlers 3 --depth 100 --rounds 1
     need_debian_program nft nftables
     may_skip 'the benchmark of outages (needs namespaces and nftables)' python3 benches/outages/run.py --program target/debug/quorate \
         --systems quorate --rounds 1

@@ -1,10 +1,12 @@
 # Stages that read the sources, and run none of them.
 
-# rustfmt, also on the packages outside the workspace
+# rustfmt, also on the outer workspace and on the examples with their own
 stage_format() {
     need_rust_components
     step cargo fmt --all -- --check
-    for package in examples/in_turmoil examples/quic_redb tests/interop/rust-clients tests/processes fuzz benches/ensemble benches/peers benches/queue benches/service; do
+    step cargo fmt --manifest-path outer/Cargo.toml --all -- --check
+    local package
+    for package in examples/in_turmoil examples/quic_redb; do
         step cargo fmt --manifest-path "$package/Cargo.toml" -- --check
     done
 }

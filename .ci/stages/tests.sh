@@ -32,7 +32,7 @@ stage_turmoil() {
 stage_fuzz() {
     need_debian_program c++ g++
     command -v c++ >/dev/null || { skip 'the fuzz targets (need a C++ compiler)'; return; }
-    local package=(--manifest-path fuzz/Cargo.toml --target-dir target/rust-clients --features libfuzzer --locked)
+    local package=(--manifest-path fuzz/Cargo.toml --features libfuzzer --locked)
     with_clippy cargo build "${package[@]}"
     with_clippy cargo test "${package[@]}" --lib
 }

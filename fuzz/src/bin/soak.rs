@@ -1,8 +1,8 @@
 //! Fuzzes without libFuzzer, and without feedback from coverage: passes the seeds of a target to it with random damage, for some minutes.
 //!
 //! ```text
-//! cargo run --release --bin soak -- connection 10        ten minutes
-//! cargo run --release --bin soak -- record 10 12345      … from this seed
+//! cargo run --profile fuzz --bin soak -- connection 10        ten minutes
+//! cargo run --profile fuzz --bin soak -- record 10 12345      … from this seed
 //! ```
 //!
 //! The first panic ends the run, and the input is written to `artifacts/`.

@@ -1,7 +1,7 @@
 //! Runs three ZooKeeper clients in Rust against an ensemble of three real `quorate server` processes.
 //!
 //! ```text
-//! cargo run --manifest-path tests/interop/rust-clients/Cargo.toml --target-dir target/rust-clients -- \
+//! cargo run --manifest-path tests/interop/rust-clients/Cargo.toml -- \
 //!     --program target/debug/quorate [--kills 2]
 //! ```
 //!
