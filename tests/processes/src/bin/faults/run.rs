@@ -101,7 +101,7 @@ impl Run {
     /// Saves the history, a page for each register that fails, and the files of the machines. Replaces what is in `dir`.
     fn keep(&mut self, dir: &Path) -> Outcome {
         for server in &mut self.ensemble.servers {
-            server.kill()?;
+            server.process.kill()?;
             server.free_disk()?;
         }
         if dir.exists() {

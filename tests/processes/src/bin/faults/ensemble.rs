@@ -81,9 +81,9 @@ impl Ensemble {
     pub fn await_health(&mut self, may_stop: impl Fn(u64, &str) -> bool) -> Outcome {
         (self.leader, self.epoch) = until("all servers serve, and one leads", || {
             self.restart(&may_stop)?;
-            let statuses = self.servers.iter().map(|server| Some((server.id, server.status()?)));
+            let statuses = self.servers.iter().map(|server| Some((server.id, server.process.status()?)));
             let mut statuses = statuses.collect::<Option<Vec<_>>>().unwrap_or_default();
-            statuses.retain(|(_, status)| status.leads);
+            statuses.retain(|(_, status)| status.mode == "leader");
             Ok(if let [(id, status)] = &statuses[..] { Some((*id, status.epoch)) } else { None })
         })?;
         Ok(())

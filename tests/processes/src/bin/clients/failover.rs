@@ -209,7 +209,7 @@ pub async fn leader_killed(ensemble: &mut Ensemble, kills: u32) -> Outcome {
         })
         .await?;
         let epoch = workers.iter().map(Worker::epoch).max().unwrap_or_default();
-        ensemble.kill(victim).await?;
+        ensemble.kill(victim)?;
         let killed = Instant::now();
         until("every client writes under another leader", async || {
             check_running(&mut workers).await?;

@@ -81,7 +81,7 @@ fn spawn(ensemble: &Ensemble, arguments: &[String], leaving: Option<u64>) -> Out
         ensemble.servers.iter().find(|server| Some(server.id) != leaving).ok_or("no member stays")?;
     let log = File::options().create(true).append(true).open(Path::new(FILES).join("commands.log"))?;
     let mut command = server.machine.command(&ensemble.program);
-    command.args(&arguments[..1]).arg(server.config_file()).args(&arguments[1..]);
+    command.args(&arguments[..1]).arg(server.process.config_file()).args(&arguments[1..]);
     Ok(command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log).spawn()?)
 }
 

@@ -69,8 +69,10 @@ impl<'a> Faults<'a> {
                 let leader: Vec<_> = self.ensemble.select(&[leader]).map(|server| server.machine).collect();
                 separate(&machines, &leader, 100)
             }
-            Fault::Kill(_) => self.ensemble.select(&ids).try_for_each(|server| server.kill()),
-            Fault::Pause(_) => self.ensemble.select(&ids).try_for_each(|server| server.signal(Signal::STOP)),
+            Fault::Kill(_) => Ok(self.ensemble.select(&ids).try_for_each(|server| server.process.kill())?),
+            Fault::Pause(_) => {
+                Ok(self.ensemble.select(&ids).try_for_each(|server| server.process.signal(Signal::STOP))?)
+            }
             Fault::FullDisk { takes_reserve, .. } => self.fill_disks(ids, takes_reserve),
             Fault::Members(change, _) => {
                 let change = MemberChange::begin(self.ensemble, change, target)?;
@@ -102,7 +104,7 @@ impl<'a> Faults<'a> {
         network::heal()?;
         for server in &self.ensemble.servers {
             server.free_disk()?;
-            server.signal(Signal::CONT)?;
+            server.process.signal(Signal::CONT)?;
         }
         let may_stop = |id, words: &str| {
             self.filled.contains(&id) && words.contains("the disk is full; free some space")
