@@ -2,16 +2,17 @@
 
 use std::fs;
 use std::process::Command;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use anyhow::{Context as _, Result, ensure};
-use rustix::time::{ClockId, clock_gettime};
+use bench_harness::process::processor_time;
+use bench_harness::rounds::{median, order_in};
 
 use crate::ensemble::Ensemble;
 use crate::machine;
 use crate::options::Options;
 use crate::plot;
-use crate::report::{Report, Row, Unit, median};
+use crate::report::{Report, Row, Unit};
 use crate::system::System;
 use crate::workload::{LARGE_VALUES, Pattern, WORKLOADS, Workload, prepare};
 
@@ -28,7 +29,7 @@ pub async fn run(options: &Options) -> Result<()> {
     let mut comparison = Comparison { options, ensembles, rate: options.rate, report: Report::new(options)? };
     let result = comparison.measure_all().await;
     // Print the results of the finished workloads even if a later workload has failed.
-    print!("{}", comparison.report.table());
+    comparison.report.print();
     result?;
     if let Some(chart) = plot::draw(&comparison.report, &plot::caption(options)?) {
         let path = &options.plot;
@@ -78,8 +79,7 @@ impl Comparison<'_> {
         let mut figures = vec![Vec::new(); systems];
         let (mut syncs, mut round_trips, mut bandwidths) = (Vec::new(), Vec::new(), Vec::new());
         for round in 0..options.rounds {
-            // Each round starts with a different system.
-            for index in (0..systems).map(|turn| (round + turn) % systems) {
+            for index in order_in(round, systems) {
                 figures[index].push(self.turn(workload, index, round).await?);
             }
             if workload.pattern == Pattern::OneWrite {
@@ -89,17 +89,17 @@ impl Comparison<'_> {
                 bandwidths.push(machine::bandwidth(options.members(), options.turn)?);
             }
         }
-        let mut row = Row::new(workload.title, workload.unit(), figures)?;
+        let mut row = Row::new(workload.title, workload.unit(), figures);
         match (workload.pattern, self.rate) {
             (Pattern::OneWrite, _) => {
-                let (sync, round_trip) = (median(syncs)?, median(round_trips)?);
+                let (sync, round_trip) = (median(syncs), median(round_trips));
                 // A write takes one round trip between client and leader, and one between leader and followers.
                 let trips = if options.voters > 1 { 2.0 } else { 1.0 };
                 let parts = format!("sync {sync:.3} ms + {trips} × round trip {round_trip:.3} ms");
                 row.limit = Some((sync + trips * round_trip, parts));
             }
             (Pattern::LargeSets, _) => {
-                let (bandwidth, logs) = (median(bandwidths)?, options.members());
+                let (bandwidth, logs) = (median(bandwidths), options.members());
                 let parts = format!("disk bandwidth {:.0} MB/s for {logs} × 1 KiB", bandwidth / 1e6);
                 row.limit = Some((bandwidth / (logs * LARGE_VALUES.value_size) as f64, parts));
             }
@@ -115,7 +115,6 @@ impl Comparison<'_> {
 
     /// Runs one turn, and prints the result, the processor usage of the load generator, and the steal time.
     async fn turn(&mut self, workload: &Workload, index: usize, round: usize) -> Result<f64> {
-        let processor_time = || Duration::try_from(clock_gettime(ClockId::ProcessCPUTime));
         let (ensemble, started, used) = (&mut self.ensembles[index], Instant::now(), processor_time()?);
         let stolen = machine::steal_time()?;
         let result = workload.turn(ensemble, self.options, round, self.rate).await;

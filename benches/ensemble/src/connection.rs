@@ -3,22 +3,16 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result};
+use bench_harness::members::HOST;
+use bench_harness::zookeeper::{Operation, ZooKeeperConnection};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use crate::etcd::EtcdConnection;
 use crate::system::System;
-use crate::zookeeper::ZooKeeperConnection;
 
 /// How long to wait for a server to start, reply or stop before the benchmark fails.
 pub const TIMEOUT: Duration = Duration::from_secs(120);
-
-#[derive(Clone, Copy, PartialEq)]
-pub enum Operation {
-    Create,
-    Get,
-    Set,
-}
 
 pub enum Connection {
     ZooKeeper(ZooKeeperConnection),
@@ -27,7 +21,7 @@ pub enum Connection {
 
 impl Connection {
     pub async fn open(system: &System, port: u16) -> Result<Self> {
-        let stream = TcpStream::connect(("127.0.0.1", port)).await?;
+        let stream = TcpStream::connect((HOST, port)).await?;
         stream.set_nodelay(true)?;
         Ok(match system {
             System::Etcd => Self::Etcd(EtcdConnection::open(stream).await?),

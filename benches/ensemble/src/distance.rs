@@ -5,6 +5,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use anyhow::Result;
+use bench_harness::members::{HOST, Member};
 use bytes::BytesMut;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
@@ -13,10 +14,8 @@ use tokio::sync::mpsc::unbounded_channel;
 use tokio::task::{JoinSet, spawn_local};
 use tokio::time::{Instant, sleep_until};
 
-use crate::system::Member;
-
 /// The distant server. It has the lowest id, so it is the least likely to be elected.
-pub const DISTANT: usize = 1;
+pub const DISTANT: u64 = 1;
 
 /// The relays of an ensemble. They accept no more connections when they are dropped.
 #[derive(Default)]
@@ -39,7 +38,7 @@ impl Relays {
 
     /// Starts a relay, and returns its port.
     async fn relay_to(&mut self, target: u16) -> Result<u16> {
-        let (listener, delay) = (TcpListener::bind("127.0.0.1:0").await?, self.delay.clone());
+        let (listener, delay) = (TcpListener::bind((HOST, 0)).await?, self.delay.clone());
         let port = listener.local_addr()?.port();
         self.listeners.spawn_local(async move {
             while let Ok((stream, _)) = listener.accept().await {
@@ -51,7 +50,7 @@ impl Relays {
 }
 
 async fn relay(near: TcpStream, target: u16, delay: Rc<Cell<Duration>>) -> Result<()> {
-    let far = TcpStream::connect(("127.0.0.1", target)).await?;
+    let far = TcpStream::connect((HOST, target)).await?;
     near.set_nodelay(true).and_then(|()| far.set_nodelay(true))?;
     let (near, far) = (near.into_split(), far.into_split());
     tokio::try_join!(copy(near.0, far.1, &delay), copy(far.0, near.1, &delay)).map(drop)

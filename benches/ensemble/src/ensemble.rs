@@ -1,42 +1,33 @@
 //! The server processes of one system.
 
-use std::fs::{self, File};
-use std::net::TcpListener;
+use std::fs;
 use std::path::PathBuf;
-use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, bail, ensure};
+use bench_harness::members::{HOST, Ports};
+use bench_harness::process::{self, Process, flush_disk};
+use bench_harness::zookeeper::Operation;
 use futures_util::future::try_join_all;
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::Signal;
 use tempfile::TempDir;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
 
-use crate::connection::{Connection, Operation, TIMEOUT};
+use crate::connection::{Connection, TIMEOUT};
 use crate::distance::Relays;
 use crate::options::Options;
-use crate::system::{Member, System};
+use crate::system::System;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// How long to wait for the write that tests whether a server is ready. A write sent during an election may never get a reply.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// A server process. Killed when dropped.
 struct Server {
-    command: Command,
-    child: Child,
+    process: Process,
     port: u16,
     log: PathBuf,
-}
-
-impl Drop for Server {
-    fn drop(&mut self) {
-        if let Err(error) = self.child.kill().and_then(|()| self.child.wait()) {
-            eprintln!("cannot kill process {}: {error}", self.child.id());
-        }
-    }
 }
 
 /// Running servers. Their data is deleted when they are dropped.
@@ -44,7 +35,7 @@ pub struct Ensemble {
     pub system: System,
     servers: Vec<Server>,
     dir: TempDir,
-    _reservation: TcpListener,
+    _ports: Ports,
 }
 
 impl Ensemble {
@@ -60,21 +51,23 @@ impl Ensemble {
         mut relays: Option<&mut Relays>,
     ) -> Result<Self> {
         let dir = TempDir::with_prefix("ensemble-bench-")?;
-        let (reservation, members) = assign_ports(options)?;
+        let ports = Ports::reserve()?;
+        let members = ports.members(options.voters, options.observers)?;
         let mut servers = Vec::new();
         for member in &members {
             let seen = match &mut relays {
                 Some(relays) => relays.seen_by(member, &members).await?,
                 None => members.clone(),
             };
-            let mut command = system.configure(&dir.path().join(member.id.to_string()), member, &seen)?;
+            let command = system.configure(&dir.path().join(member.id.to_string()), member, &seen)?;
             let log = dir.path().join(format!("{}.log", member.id));
-            let output = File::create(&log)?;
-            command.stdin(Stdio::null()).stdout(output.try_clone()?).stderr(output);
-            let child = command.spawn().with_context(|| format!("cannot run {command:?}"))?;
-            servers.push(Server { command, child, port: member.client_port, log });
+            servers.push(Server {
+                process: Process::start_logged(command, &log)?,
+                port: member.client_port,
+                log,
+            });
         }
-        let mut ensemble = Self { system: system.clone(), servers, dir, _reservation: reservation };
+        let mut ensemble = Self { system: system.clone(), servers, dir, _ports: ports };
         ensemble.wait_until_ready().await.with_context(|| ensemble.describe_failure())?;
         Ok(ensemble)
     }
@@ -84,7 +77,7 @@ impl Ensemble {
         let started = Instant::now();
         while let Err(error) = try_join_all(self.servers.iter().map(|one| self.probe(one.port))).await {
             for server in &mut self.servers {
-                if let Some(status) = server.child.try_wait()? {
+                if let Some(status) = server.process.exit_status()? {
                     bail!("the server at port {} has ended: {status}", server.port);
                 }
             }
@@ -107,7 +100,7 @@ impl Ensemble {
     /// Suspends the servers and flushes their files, so that they use neither processor nor disk.
     pub fn pause(&self) -> Result<()> {
         self.signal(Signal::STOP)?;
-        Ok(rustix::fs::syncfs(File::open(self.dir.path())?)?)
+        Ok(flush_disk(self.dir.path())?)
     }
 
     pub async fn resume(&mut self) -> Result<()> {
@@ -123,7 +116,7 @@ impl Ensemble {
         self.signal(Signal::CONT)?;
         let signalled = Instant::now();
         for server in &mut self.servers {
-            while server.child.try_wait()?.is_none() {
+            while server.process.exit_status()?.is_none() {
                 ensure!(signalled.elapsed() < TIMEOUT, "a server still runs {TIMEOUT:?} after SIGTERM");
                 sleep(POLL_INTERVAL).await;
             }
@@ -136,7 +129,7 @@ impl Ensemble {
         self.stop().await?;
         let started = Instant::now();
         for server in &mut self.servers {
-            server.child = server.command.spawn()?;
+            server.process.start_again()?;
         }
         self.wait_until_ready().await?;
         Ok(started.elapsed())
@@ -147,12 +140,12 @@ impl Ensemble {
         let id = self.servers.len().to_string();
         let data = self.dir.path().join(&id).join("data");
         let server = self.servers.last_mut().context("there is no server")?;
-        server.child.kill().and_then(|()| server.child.wait())?;
+        server.process.kill()?;
         fs::remove_dir_all(&data)?;
         fs::create_dir(&data)?;
         fs::write(data.join("myid"), id)?;
         let started = Instant::now();
-        server.child = server.command.spawn()?;
+        server.process.start_again()?;
         self.wait_until_ready().await?;
         Ok(started.elapsed())
     }
@@ -167,7 +160,7 @@ impl Ensemble {
     }
 
     pub fn signal_one(&self, index: usize, signal: Signal) -> Result<()> {
-        Ok(kill_process(Pid::from_child(&self.servers[index].child), signal)?)
+        Ok(self.servers[index].process.signal(signal)?)
     }
 
     /// Opens `count` connections, spread evenly over the servers.
@@ -193,7 +186,7 @@ impl Ensemble {
             _ => ("srvr", &["Mode: leader", "Mode: standalone"]),
         };
         for (index, server) in self.servers.iter().enumerate() {
-            let mut stream = TcpStream::connect(("127.0.0.1", server.port)).await?;
+            let mut stream = TcpStream::connect((HOST, server.port)).await?;
             stream.write_all(request.as_bytes()).await?;
             let mut status = String::new();
             timeout(TIMEOUT, stream.read_to_string(&mut status)).await??;
@@ -206,12 +199,11 @@ impl Ensemble {
 
     /// Returns the largest value of a field of `/proc/PID/status` among the servers, in MB.
     pub fn memory(&self, field: &str) -> Result<f64> {
-        self.servers.iter().try_fold(0.0, |largest: f64, server| {
-            let status = fs::read_to_string(format!("/proc/{}/status", server.child.id()))?;
-            let value = status.lines().find_map(|line| line.strip_prefix(field)?.split_whitespace().nth(1));
-            let kibibytes: f64 = value.with_context(|| format!("the process has no {field}"))?.parse()?;
-            Ok(largest.max(kibibytes * 1024.0 / 1e6))
-        })
+        let mut largest = 0;
+        for server in &self.servers {
+            largest = largest.max(process::memory(server.process.id(), field)?);
+        }
+        Ok(largest as f64 / 1e6)
     }
 
     /// Returns an error message with the end of each server's log.
@@ -225,25 +217,4 @@ impl Ensemble {
         }
         message
     }
-}
-
-/// Finds a block of free ports below the range for outgoing connections.
-///
-/// The returned listener keeps the first port of the block bound, so that no other ensemble picks the same block.
-fn assign_ports(options: &Options) -> Result<(TcpListener, Vec<Member>)> {
-    const BLOCK: u16 = 100;
-    const MAX_MEMBERS: usize = BLOCK as usize / 3 - 1;
-    ensure!(options.members() <= MAX_MEMBERS, "use at most {MAX_MEMBERS} servers");
-    let bind = |port| TcpListener::bind(("127.0.0.1", port));
-    for first in (23_100..30_000).step_by(BLOCK.into()) {
-        let Ok(reservation) = bind(first) else { continue };
-        if (first + 1..first + BLOCK).all(|port| bind(port).is_ok()) {
-            let member = |id| {
-                let (port, observer) = (first + 3 * id as u16, id > options.voters);
-                Member { id, observer, client_port: port, peer_port: port + 1, election_port: port + 2 }
-            };
-            return Ok((reservation, (1..=options.members()).map(member).collect()));
-        }
-    }
-    bail!("no {BLOCK} consecutive ports are free between 23100 and 30000")
 }

@@ -3,13 +3,12 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, bail, ensure};
+use bench_harness::zookeeper::Operation;
 use bytes::Bytes;
 use h2::client::{Builder, SendRequest};
 use http::{Request, Uri};
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
-
-use crate::connection::Operation;
 
 const PUT: &str = "http://127.0.0.1/etcdserverpb.KV/Put";
 const RANGE: &str = "http://127.0.0.1/etcdserverpb.KV/Range";

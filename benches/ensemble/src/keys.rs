@@ -2,9 +2,8 @@
 
 use std::iter::repeat_with;
 
+use bench_harness::zookeeper::Operation;
 use fastrand::Rng;
-
-use crate::connection::Operation;
 
 const KEYS_PER_PARENT: usize = 1_000;
 

@@ -6,8 +6,8 @@ use std::sync::mpsc;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
+use bench_harness::zookeeper::Operation;
 
-use crate::connection::Operation;
 use crate::ensemble::Ensemble;
 use crate::keys::KeySet;
 use crate::options::Options;
@@ -29,9 +29,9 @@ pub async fn run(options: &Options) -> Result<()> {
     let mut report = Report::new(options)?;
     for (index, &(title, unit, _)) in results[0][0].iter().enumerate() {
         let figures = results.iter().map(|rounds| rounds.iter().map(|round| round[index].2).collect());
-        report.rows.push(Row::new(title, unit, figures.collect())?);
+        report.rows.push(Row::new(title, unit, figures.collect()));
     }
-    print!("{}", report.table());
+    report.print();
     Ok(())
 }
 

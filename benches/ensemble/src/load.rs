@@ -6,6 +6,7 @@ use std::rc::Rc;
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
+use bench_harness::zookeeper::Operation;
 use rustix::time::{
     Itimerspec, TimerfdClockId, TimerfdFlags, TimerfdTimerFlags, timerfd_create, timerfd_settime,
 };
@@ -14,7 +15,7 @@ use tokio::net::unix::pipe;
 use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 use tokio::task::JoinSet;
 
-use crate::connection::{Connection, Operation};
+use crate::connection::Connection;
 use crate::ensemble::Ensemble;
 use crate::keys::{KeySet, random_bytes};
 use crate::options::Options;

@@ -9,10 +9,10 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result};
+use bench_harness::rounds::median;
 use tempfile::tempfile;
 
 use crate::keys::random_bytes;
-use crate::report::median;
 
 /// Returns the median time to write and sync 4 KiB of a preallocated file, in milliseconds. `threads` threads write
 /// concurrently, each to its own file.
@@ -31,7 +31,7 @@ pub fn sync_latency(threads: usize, duration: Duration) -> Result<f64> {
             file.sync_data()
         });
     }
-    median(repeat_in_parallel(writers, duration)?.concat())
+    Ok(median(repeat_in_parallel(writers, duration)?.concat()))
 }
 
 /// Writes and syncs 4 KiB every 5 ms, until the sender of `stop` is dropped. Returns the longest time from when a sync
@@ -76,7 +76,7 @@ pub fn round_trip(duration: Duration) -> Result<f64> {
     let call = move || client.write_all(&message).and_then(|()| client.read_exact(&mut message));
     let latencies = repeat(call, duration)?;
     echo.join().unwrap_or_else(|panic| resume_unwind(panic))?;
-    median(latencies)
+    Ok(median(latencies))
 }
 
 /// Returns the time that this virtual machine has spent waiting for the hypervisor, summed over all cores.

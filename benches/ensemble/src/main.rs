@@ -16,10 +16,9 @@ mod report;
 mod system;
 mod watchers;
 mod workload;
-mod zookeeper;
 
-use anyhow::{Result, bail};
-use tokio::signal::unix::{SignalKind, signal};
+use anyhow::Result;
+use bench_harness::process::run_until_signal;
 use tokio::task::LocalSet;
 
 use options::{Options, USAGE};
@@ -32,16 +31,6 @@ async fn main() -> Result<()> {
     }
     let options = Options::parse(std::env::args().skip(1))?;
     let run = async { if options.large { large::run(&options).await } else { compare::run(&options).await } };
-    // Catch signals here, because paused server processes cannot handle them. Dropping `run` kills the servers and deletes
-    // their data.
-    let mut interrupt = signal(SignalKind::interrupt())?;
-    let mut terminate = signal(SignalKind::terminate())?;
-    let mut hangup = signal(SignalKind::hangup())?;
     let tasks = LocalSet::new();
-    tokio::select! {
-        result = tasks.run_until(run) => result,
-        _ = interrupt.recv() => bail!("stopped by SIGINT"),
-        _ = terminate.recv() => bail!("stopped by SIGTERM"),
-        _ = hangup.recv() => bail!("stopped by SIGHUP"),
-    }
+    run_until_signal(tasks.run_until(run)).await
 }

@@ -44,7 +44,7 @@ pub async fn with_distant_follower(
     options: &Options,
     sets: Requests,
 ) -> Result<f64> {
-    let distant = DISTANT - 1;
+    let distant = DISTANT as usize - 1;
     ensure!(ensemble.leader().await? != distant, "the distant server was elected; run the benchmark again");
     let healthy = rate_without(ensemble, options, distant, sets.clone()).await?;
     relays.delay.set(DELAY);

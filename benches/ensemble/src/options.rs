@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
+use bench_harness::rounds::parse_seconds;
 
 use crate::system::System;
 use crate::workload::{WORKLOADS, Workload};
@@ -102,7 +103,6 @@ impl Options {
 
     fn set(&mut self, name: &str, value: &str) -> Result<()> {
         let positive = || value.parse().map(NonZeroUsize::get);
-        let seconds = || anyhow::Ok(Duration::try_from_secs_f64(value.parse()?)?);
         match (name, self.large) {
             ("--servers", _) => self.voters = positive()?,
             ("--observers", _) => self.observers = value.parse()?,
@@ -116,8 +116,8 @@ impl Options {
                 self.workloads =
                     names.into_iter().map(|name| Ok(Workload::find(name)?.name)).collect::<Result<_>>()?;
             }
-            ("--seconds", false) => self.turn = seconds()?,
-            ("--warm-up", false) => self.warm_up = seconds()?,
+            ("--seconds", false) => self.turn = parse_seconds(value)?,
+            ("--warm-up", false) => self.warm_up = Duration::try_from_secs_f64(value.parse()?)?,
             ("--keys", false) | ("--nodes", true) => self.keys = positive()?,
             ("--watchers", true) => self.watchers = value.parse()?,
             ("--rate", false) => self.rate = Some(positive()? as f64),

@@ -1,6 +1,8 @@
 //! The results, and their Markdown table.
 
-use anyhow::{Result, ensure};
+use anyhow::Result;
+use bench_harness::rounds::median;
+use bench_harness::table::{print_head, print_row, with_commas};
 
 use crate::options::Options;
 
@@ -37,9 +39,9 @@ pub struct Row {
 
 impl Row {
     /// Creates a row of medians. `figures` holds one list per system, with one result per round.
-    pub fn new(title: &str, unit: Unit, figures: Vec<Vec<f64>>) -> Result<Self> {
-        let medians = figures.into_iter().map(median).collect::<Result<_>>()?;
-        Ok(Self { title: title.to_owned(), unit, medians, limit: None })
+    pub fn new(title: &str, unit: Unit, figures: Vec<Vec<f64>>) -> Self {
+        let medians = figures.into_iter().map(median).collect();
+        Self { title: title.to_owned(), unit, medians, limit: None }
     }
 
     /// Returns how many times better a system is than the first one.
@@ -79,47 +81,19 @@ impl Report {
         Ok(Self { settings, systems, rows: Vec::new() })
     }
 
-    pub fn table(&self) -> String {
-        let Self { settings, systems, rows } = self;
-        let mut table = format!("\n{settings}\n");
-        if let [first, _, ..] = systems.as_slice() {
-            table += &format!("In brackets: how many times better than {first}.\n");
+    pub fn print(&self) {
+        println!("\n{}", self.settings);
+        if let [first, _, ..] = self.systems.as_slice() {
+            println!("In brackets: how many times better than {first}.");
         }
-        table += &format!("\n| | {} |\n|---|{}\n", systems.join(" | "), "---:|".repeat(systems.len()));
-        for row in rows {
-            let cells: Vec<_> = (0..systems.len()).map(|system| row.cell(system)).collect();
-            table += &format!("| {} | {} |\n", row.title, cells.join(" | "));
+        print_head("", &self.systems);
+        for row in &self.rows {
+            print_row(&row.title, (0..self.systems.len()).map(|system| row.cell(system)));
             if let Some((limit, parts)) = &row.limit {
-                let cells: Vec<_> =
-                    row.medians.iter().map(|median| format!("{:.2}", median / limit)).collect();
-                let limit = row.unit.format(*limit);
-                table += &format!(
-                    "| the same, divided by the limit of {limit} ({parts}) | {} |\n",
-                    cells.join(" | ")
-                );
+                let title =
+                    format!("the same, divided by the limit of {} ({parts})", row.unit.format(*limit));
+                print_row(&title, row.medians.iter().map(|median| format!("{:.2}", median / limit)));
             }
         }
-        table
     }
-}
-
-fn with_commas(value: f64) -> String {
-    let mut digits = format!("{value:.0}");
-    for position in (1..digits.len().saturating_sub(2)).rev().step_by(3) {
-        digits.insert(position, ',');
-    }
-    digits
-}
-
-pub fn median(values: Vec<f64>) -> Result<f64> {
-    quantile(values, 0.5)
-}
-
-/// Returns a quantile, interpolated between the two nearest values.
-pub fn quantile(mut values: Vec<f64>, fraction: f64) -> Result<f64> {
-    ensure!(!values.is_empty(), "nothing was measured; increase --seconds");
-    values.sort_by(f64::total_cmp);
-    let position = (values.len() - 1) as f64 * fraction;
-    let (below, above) = (values[position.floor() as usize], values[position.ceil() as usize]);
-    Ok(below + (above - below) * position.fract())
 }

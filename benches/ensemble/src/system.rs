@@ -1,11 +1,10 @@
 //! The measured systems, and how their servers are configured.
 
-use std::fmt::Write as _;
-use std::fs;
 use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Result, bail, ensure};
+use bench_harness::members::Member;
 
 const ZOOKEEPER_JAR: &str = "/usr/share/java/zookeeper.jar";
 const ETCD_PROGRAM: &str = "/usr/bin/etcd";
@@ -13,11 +12,8 @@ const ETCD_PROGRAM: &str = "/usr/bin/etcd";
 /// The settings of both ZooKeeper and quorate. `syncLimit` is very high, so that suspending the servers between
 /// measurements causes no election.
 const ZOO_CFG: &str = "\
-tickTime=2000
 initLimit=900
 syncLimit=900
-clientPortAddress=127.0.0.1
-maxClientCnxns=0
 admin.enableServer=false
 4lw.commands.whitelist=srvr
 ";
@@ -27,16 +23,6 @@ pub enum System {
     ZooKeeper,
     Etcd,
     Quorate { name: String, program: String },
-}
-
-/// A server's id, role and ports.
-#[derive(Clone)]
-pub struct Member {
-    pub id: usize,
-    pub observer: bool,
-    pub client_port: u16,
-    pub peer_port: u16,
-    pub election_port: u16,
 }
 
 impl System {
@@ -86,31 +72,16 @@ impl System {
             }
             Self::Quorate { program, .. } => (program.as_str(), vec!["server"]),
         };
-        let data = dir.join("data");
-        fs::create_dir_all(&data)?;
-        fs::write(data.join("myid"), own.id.to_string())?;
-        let mut config = format!("{ZOO_CFG}dataDir={}\nclientPort={}\n", data.display(), own.client_port);
-        if own.observer {
-            config.push_str("peerType=observer\n");
-        }
-        if members.len() > 1 {
-            config.push_str("standaloneEnabled=false\n");
-            for Member { id, observer, peer_port, election_port, .. } in members {
-                let role = if *observer { "observer" } else { "participant" };
-                writeln!(config, "server.{id}=127.0.0.1:{peer_port}:{election_port}:{role}")?;
-            }
-        }
-        fs::write(dir.join("zoo.cfg"), config)?;
         let mut command = Command::new(program);
-        command.args(arguments).arg(dir.join("zoo.cfg"));
+        command.args(arguments).arg(own.configure(dir, members, ZOO_CFG)?);
         Ok(command)
     }
 }
 
 fn etcd_command(dir: &Path, own: &Member, members: &[Member]) -> Command {
-    let url = |port| format!("http://127.0.0.1:{port}");
-    let (clients, peers) = (url(own.client_port), url(own.peer_port));
-    let all: Vec<_> = members.iter().map(|one| format!("{}={}", one.id, url(one.peer_port))).collect();
+    let clients = format!("http://{}", own.client_address());
+    let peers = format!("http://{}", own.peer_address());
+    let all: Vec<_> = members.iter().map(|one| format!("{}=http://{}", one.id, one.peer_address())).collect();
     let mut command = Command::new(ETCD_PROGRAM);
     command.arg("--data-dir").arg(dir.join("data"));
     command.args(["--name", &own.id.to_string(), "--initial-cluster", &all.join(",")]);

@@ -4,13 +4,14 @@ use std::cell::Cell;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result};
+use bench_harness::members::HOST;
+use bench_harness::zookeeper::{Operation, ZooKeeperConnection};
 use tokio::net::TcpStream;
 use tokio::task::yield_now;
 use tokio::time::timeout;
 
-use crate::connection::{Operation, TIMEOUT};
+use crate::connection::TIMEOUT;
 use crate::ensemble::Ensemble;
-use crate::zookeeper::ZooKeeperConnection;
 
 /// Connects `count` clients to the last server, makes them watch the node `watched`, and changes that node. Meanwhile a
 /// client of the leader keeps writing to the node `other`. Returns the time until every watcher has its event, and the
@@ -23,7 +24,7 @@ pub async fn measure(
 ) -> Result<(Duration, Duration)> {
     let mut watchers = Vec::new();
     for _ in 0..count {
-        let stream = TcpStream::connect(("127.0.0.1", ensemble.last_port()?)).await;
+        let stream = TcpStream::connect((HOST, ensemble.last_port()?)).await;
         let stream = stream.context("cannot connect a watcher; check the limit of open files (ulimit -n)")?;
         watchers.push(timeout(TIMEOUT, ZooKeeperConnection::open(stream)).await??);
     }

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, ensure};
+use bench_harness::rounds::{median, quantile};
 
 use crate::distance::Relays;
 use crate::ensemble::Ensemble;
@@ -10,7 +11,7 @@ use crate::keys::KeySet;
 use crate::load::{self, Requests};
 use crate::minority;
 use crate::options::Options;
-use crate::report::{Unit, median, quantile};
+use crate::report::Unit;
 use crate::system::System;
 
 const SMALL_VALUES: KeySet = KeySet { root: "/small", count: 1_000, value_size: 100 };
@@ -84,13 +85,15 @@ impl Workload {
         let throughput = |requests| load::throughput(ensemble, options, requests, options.turn);
         let figure = match self.pattern {
             Pattern::OneWrite => {
-                median(load::one_at_a_time(ensemble, uniform(SMALL_VALUES, 0), options.turn).await?)?
+                median(load::one_at_a_time(ensemble, uniform(SMALL_VALUES, 0), options.turn).await?)
             }
             Pattern::Uniform { percent_gets } => throughput(uniform(SMALL_VALUES, percent_gets)).await?,
             Pattern::LargeSets => throughput(uniform(LARGE_VALUES, 0)).await?,
             Pattern::OpenLoop => {
                 let rate = rate.context("the rate is unknown; use --rate")?;
-                quantile(load::open_loop(ensemble, options, uniform(SMALL_VALUES, 0), rate).await?, 0.99)?
+                let latencies = load::open_loop(ensemble, options, uniform(SMALL_VALUES, 0), rate).await?;
+                ensure!(!latencies.is_empty(), "nothing was measured; increase --seconds");
+                quantile(latencies, 0.99)
             }
             Pattern::Create => {
                 if round == 0 {

@@ -1,12 +1,13 @@
 //! The loads of each feature, and the tables of results. The systems take turns in each round.
 
 use anyhow::{Context as _, Result};
+use bench_harness::rounds::{median, order};
+use bench_harness::table::{print_head, print_row, with_commas};
 use clap::ValueEnum as _;
 
 use crate::contenders::Contenders;
 use crate::messages::{Feature, Load, Unit};
 use crate::options::{Options, System};
-use crate::rounds::{median, order, print_head, with_commas};
 
 const CLIENTS: u16 = 3;
 
@@ -98,11 +99,7 @@ async fn measure(contenders: &mut Contenders, systems: &[System], rounds: u16, l
     Ok(Row {
         load,
         memory,
-        rates: systems
-            .iter()
-            .zip(rates)
-            .map(|(system, rates)| (*system, each * median(rates.into_iter())))
-            .collect(),
+        rates: systems.iter().zip(rates).map(|(system, rates)| (*system, each * median(rates))).collect(),
     })
 }
 
@@ -135,7 +132,7 @@ fn print_rates(rows: &mut [Row]) {
     rows.sort_by(|one, other| worst(one).total_cmp(&worst(other)));
     print_head(
         "calls or listed nodes per second",
-        &[
+        [
             "Curator",
             "remote",
             "embedded",
@@ -148,17 +145,13 @@ fn print_rates(rows: &mut [Row]) {
         let rates = System::value_variants().iter().map(|system| row.rate(*system).map(with_commas));
         let cells = rates.chain(ratios(row).map(|ratio| ratio.map(|ratio| format!("{ratio:.1} ×"))));
         let cells = cells.chain([row.memory.map(|bytes| with_commas(bytes as f64 / 1024.0))]);
-        println!(
-            "| {} | {} |",
-            title(&row.load),
-            cells.map(Option::unwrap_or_default).collect::<Vec<_>>().join(" | ")
-        );
+        print_row(&title(&row.load), cells.map(Option::unwrap_or_default));
     }
 }
 
 /// Prints the loads that are less than half as fast as one with a tenth of the callers or nodes.
 fn print_growth(rows: &[Row]) {
-    print_head("less than half as fast as the smaller load", &["client", "share of its rate"]);
+    print_head("less than half as fast as the smaller load", ["client", "share of its rate"]);
     for (large, small) in rows.iter().flat_map(|large| rows.iter().map(move |small| (large, small))) {
         let (one, other) = (&large.load, &small.load);
         let is_alike = one.feature == other.feature && (one.clients == CLIENTS) == (other.clients == CLIENTS);
@@ -173,7 +166,7 @@ fn print_growth(rows: &[Row]) {
                 && has_grown
                 && large < small / 2.0
             {
-                println!("| {} | {system:?} | {:.2} |", title(one), large / small);
+                print_row(&title(one), [format!("{system:?}"), format!("{:.2}", large / small)]);
             }
         }
     }

@@ -1,17 +1,17 @@
 //! The processes of all systems, and one turn of one of them.
 
-use std::net::TcpListener;
 use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
+use bench_harness::members::{Member, Ports, peer_addresses};
+use bench_harness::process::Worker;
 use futures::future::try_join_all;
 use tempfile::TempDir;
 use tokio::time::timeout;
 
-use crate::child::{Server, reserve_ports};
-use crate::messages::{HOST, Load, Request, Settings, Step};
+use crate::messages::{Load, Request, Settings, Step};
 use crate::options::System;
 use crate::servers::ConfiguredServers;
 
@@ -23,29 +23,29 @@ const JARS: &str =
     "zookeeper zookeeper-jute curator-client curator-framework curator-recipes guava slf4j-api slf4j-nop";
 
 pub struct Contenders {
-    embedded: Vec<Server>,
-    remote: Server,
+    embedded: Vec<Worker>,
+    remote: Worker,
     /// Where the servers accept remote clients.
     addresses: Vec<String>,
-    curator: Option<(Server, ConfiguredServers)>,
+    curator: Option<(Worker, ConfiguredServers)>,
     turns: u32,
     _dir: TempDir,
-    _ports: TcpListener,
+    _ports: Ports,
 }
 
 impl Contenders {
     pub async fn start(systems: &[System]) -> Result<Self> {
-        let (dir, (ports, first)) = (TempDir::with_prefix("features-bench-")?, reserve_ports()?);
-        let address = |offset: u16| format!("{HOST}:{}", first + offset);
-        let members: Vec<_> = (1..=3).map(|id| (id.into(), address(id))).collect();
-        let replica = |id: u16| Settings::Embedded {
-            dir: dir.path().join(id.to_string()),
-            id: id.into(),
-            members: members.clone(),
-            clients: address(3 + id),
+        let dir = TempDir::with_prefix("features-bench-")?;
+        let ports = Ports::reserve()?;
+        let members = ports.members(3, 0)?;
+        let replica = |member: &Member| Settings::Embedded {
+            dir: dir.path().join(member.id.to_string()),
+            id: member.id,
+            members: peer_addresses(&members),
+            clients: member.client_address(),
         };
-        let embedded = try_join_all((1..=3).map(replica).map(start_worker)).await?;
-        let addresses: Vec<_> = (4..=6).map(address).collect();
+        let embedded = try_join_all(members.iter().map(replica).map(start_worker)).await?;
+        let addresses: Vec<_> = members.iter().map(Member::client_address).collect();
         let remote = start_worker(Settings::Remote { servers: addresses.clone() }).await?;
         let curator = systems.contains(&System::Curator).then(start_curator).transpose()?;
         Ok(Self { embedded, remote, addresses, curator, turns: 0, _dir: dir, _ports: ports })
@@ -76,7 +76,7 @@ impl Contenders {
     }
 }
 
-async fn run_turn(mut processes: Vec<&mut Server>, load: &Load) -> Result<f64> {
+async fn run_turn(mut processes: Vec<&mut Worker>, load: &Load) -> Result<f64> {
     let request = |step, part| Request(step, Load { part, ..load.clone() });
     processes[0].ask::<()>(&request(Step::Prepare, 0)).await?;
     try_join_all(
@@ -96,13 +96,12 @@ async fn run_turn(mut processes: Vec<&mut Server>, load: &Load) -> Result<f64> {
     Ok(calls as f64 / seconds)
 }
 
-async fn start_worker(settings: Settings) -> Result<Server> {
-    let mut worker = Server::start(Command::new(std::env::current_exe()?).arg("--serve"))?;
-    timeout(TIMEOUT, worker.ask::<()>(&settings)).await.context("quorate does not start")??;
-    Ok(worker)
+async fn start_worker(settings: Settings) -> Result<Worker> {
+    let start = Worker::serve(Command::new(std::env::current_exe()?), &settings);
+    timeout(TIMEOUT, start).await.context("quorate does not start")?
 }
 
-fn start_curator() -> Result<(Server, ConfiguredServers)> {
+fn start_curator() -> Result<(Worker, ConfiguredServers)> {
     let jars: Vec<_> = JARS.split(' ').map(|jar| format!("/usr/share/java/{jar}.jar")).collect();
     ensure!(
         jars.iter().all(|jar| Path::new(jar).exists()),
@@ -117,8 +116,7 @@ fn start_curator() -> Result<(Server, ConfiguredServers)> {
         || java("org.apache.zookeeper.server.quorum.QuorumPeerMain"),
         "admin.enableServer=false\n",
     )?;
-    let callers = Server::start(
-        java(concat!(env!("CARGO_MANIFEST_DIR"), "/CuratorCallers.java")).args(&servers.addresses),
-    )?;
-    Ok((callers, servers))
+    let mut callers = java(concat!(env!("CARGO_MANIFEST_DIR"), "/CuratorCallers.java"));
+    callers.args(&servers.addresses);
+    Ok((Worker::start(callers)?, servers))
 }

@@ -1,20 +1,17 @@
 //! Measures each feature through each interface, beside Curator on ZooKeeper. README.md describes the method.
 
 mod callers;
-#[path = "../../service/src/child.rs"]
-mod child;
 mod compare;
 mod contenders;
 mod data;
 mod messages;
 mod options;
-#[path = "../../service/src/rounds.rs"]
-mod rounds;
 mod servers;
 mod tools;
 mod worker;
 
 use anyhow::Result;
+use bench_harness::process::run_until_signal;
 use clap::Parser as _;
 use tokio::runtime::Runtime;
 
@@ -25,7 +22,7 @@ fn main() -> Result<()> {
     if options.serve {
         return worker::serve(&runtime);
     }
-    runtime.block_on(child::run_until_signal(async {
+    runtime.block_on(run_until_signal(async {
         println!("Cores for all: {}. Rounds: {}.", std::thread::available_parallelism()?, options.rounds);
         if options.parts.contains(&Part::Calls) {
             compare::run(&options).await?;

@@ -5,8 +5,6 @@ use std::path::PathBuf;
 use clap::ValueEnum;
 use serde::{Deserialize, Serialize};
 
-pub const HOST: &str = "127.0.0.1";
-
 /// What one call does. [`callers`](crate::callers) has the details.
 #[derive(Clone, Copy, PartialEq, Debug, ValueEnum, Serialize, Deserialize)]
 pub enum Feature {

@@ -3,10 +3,10 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use bench_harness::rounds::parse_seconds;
 use clap::{Parser, ValueEnum, value_parser};
 
 use crate::messages::{Feature, Tasks};
-use crate::rounds::parse_seconds;
 
 /// Measures each feature of quorate with three real servers, beside Curator on ZooKeeper. Lists are separated by commas.
 ///

@@ -5,6 +5,8 @@ use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
+use bench_harness::rounds::median;
+use bench_harness::table::{print_head, print_row, with_commas};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use quorate::Client;
 use quorate::recipes::{Lock, Queue};
@@ -14,7 +16,6 @@ use tokio::time::timeout;
 
 use crate::data::SMALL;
 use crate::options::Options;
-use crate::rounds::{median, print_head, with_commas};
 use crate::servers::ConfiguredServers;
 
 const START_TIMEOUT: Duration = Duration::from_secs(60);
@@ -60,14 +61,10 @@ pub async fn run(options: &Options) -> Result<()> {
         .map(|(index, tool)| (tool, columns.iter().map(|times| times[index]).collect()))
         .collect();
     rows.sort_by(|(_, one), (_, other)| other[other.len() - 1].total_cmp(&one[one.len() - 1]));
-    let heads: Vec<_> =
-        options.nodes.iter().map(|nodes| format!("{} nodes", with_commas((*nodes).into()))).collect();
-    print_head("milliseconds", &heads.iter().map(String::as_str).collect::<Vec<_>>());
+    let heads = options.nodes.iter().map(|nodes| format!("{} nodes", with_commas((*nodes).into())));
+    print_head("milliseconds", heads);
     for (tool, times) in rows {
-        println!(
-            "| `{tool}` | {} |",
-            times.iter().map(|time| format!("{time:.1}")).collect::<Vec<_>>().join(" | ")
-        );
+        print_row(&format!("`{tool}`"), times.iter().map(|time| format!("{time:.1}")));
     }
     Ok(())
 }
@@ -97,7 +94,7 @@ async fn measure(options: &Options, nodes: u32) -> Result<Vec<f64>> {
             used.with_context(|| format!("`{tool}` has failed"))?;
             times.push(began.elapsed().as_secs_f64() * 1e3);
         }
-        medians.push(median(times.into_iter()));
+        medians.push(median(times));
     }
     ensure!(queue.len().await? == nodes as usize, "the tools have changed the queue's length");
     Ok(medians)

@@ -1,15 +1,14 @@
 //! A process with callers of quorate, and perhaps with a server.
 
-use std::io;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result};
+use bench_harness::process::{Requests, memory};
 use futures::TryStreamExt as _;
 use futures::stream::FuturesUnordered;
 use quorate::{Client, Server};
-use rustix::process::{Signal, set_parent_process_death_signal};
-use serde_json::{Value, json};
+use serde_json::json;
 use tokio::runtime::Runtime;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
@@ -30,34 +29,26 @@ struct Armed {
     clients: Vec<Client>,
 }
 
-/// Reads the settings and then the requests from stdin, and answers each line with a line.
+/// Starts or finds the servers, and answers the bench's requests.
 pub fn serve(runtime: &Runtime) -> Result<()> {
-    set_parent_process_death_signal(Some(Signal::KILL))?;
-    let mut lines = io::stdin().lines();
-    let servers = runtime
-        .block_on(Servers::start(serde_json::from_str(&lines.next().context("there are no settings")??)?))?;
-    let (client, mut armed) = (runtime.block_on(servers.client(0))?, None);
-    println!("{}", Value::Null);
-    for line in lines {
-        let Request(step, load) = serde_json::from_str(&line?)?;
-        let answer = runtime.block_on(async {
-            anyhow::Ok(match step {
+    let (requests, settings) = Requests::open()?;
+    let servers = runtime.block_on(Servers::start(settings))?;
+    let client = runtime.block_on(servers.client(0))?;
+    let mut armed = None;
+    requests.answer(|Request(step, load)| {
+        runtime.block_on(async {
+            Ok(match step {
                 Step::Prepare => json!(data::prepare(&client, &load).await?),
-                Step::Arm => json!(drop(armed.replace(Armed::new(&servers, load).await?))),
+                Step::Arm => {
+                    armed = Some(Armed::new(&servers, load).await?);
+                    json!(())
+                }
                 Step::Run => json!(armed.take().context("no callers are waiting")?.run(load.seconds).await?),
                 Step::Finish(calls) => json!(data::finish(&client, &load, calls).await?),
-                Step::PeakMemory => json!(peak_memory()?),
+                Step::PeakMemory => json!(memory(std::process::id(), "VmHWM")?),
             })
-        });
-        println!("{}", answer?);
-    }
-    Ok(())
-}
-
-fn peak_memory() -> Result<u64> {
-    let status = std::fs::read_to_string("/proc/self/status")?;
-    let field = status.lines().find_map(|line| line.strip_prefix("VmHWM:")?.strip_suffix("kB"));
-    Ok(field.context("the process has no peak of memory")?.trim().parse::<u64>()? << 10)
+        })
+    })
 }
 
 impl Servers {

@@ -22,6 +22,8 @@ use std::num::NonZeroUsize;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
+use bench_harness::rounds::median;
+use bench_harness::table::{print_head, print_row};
 use bytes::Bytes;
 use rustix::time::{ClockId, clock_gettime};
 
@@ -131,24 +133,17 @@ fn main() -> Result<()> {
         }
     }
     let medians = rates.map(|row| row.map(median));
-    println!(
-        "| million commits per second | {} |",
-        BATCHES.map(|batch| format!("{batch} in flight")).join(" | ")
-    );
-    println!("|---|{}", "---:|".repeat(BATCHES.len()));
+    print_head("million commits per second", BATCHES.map(|batch| format!("{batch} in flight")));
     for ((name, _), row) in LIBRARIES.iter().zip(medians) {
-        let cell = |(rate, base): (f64, f64)| format!(" {:.2} ({:.2} ×) |", rate / 1e6, rate / base);
-        println!("| {name} |{}", row.into_iter().zip(medians[0]).map(cell).collect::<String>());
+        let cell = |(rate, base): (f64, f64)| format!("{:.2} ({:.2} ×)", rate / 1e6, rate / base);
+        print_row(name, row.into_iter().zip(medians[0]).map(cell));
     }
     let times = (0..rounds).map(|_| Ok((reads::lookup()?, reads::embedded()?)));
-    let (lookups, reads) = times.collect::<Result<_>>()?;
-    let (lookup, read) = (median(lookups), median(reads));
-    println!("\n| one read at a time | µs |\n|---|---:|\n| the lookup in a `Peer` | {lookup:.2} |");
-    println!("| an embedded client | {read:.2} ({:.2} ×) |", read / lookup);
+    let (lookups, reads): (Vec<_>, Vec<_>) = times.collect::<Result<_>>()?;
+    let lookup = median(lookups);
+    let read = median(reads);
+    print_head("one read at a time", ["µs"]);
+    print_row("the lookup in a `Peer`", [format!("{lookup:.2}")]);
+    print_row("an embedded client", [format!("{read:.2} ({:.2} ×)", read / lookup)]);
     Ok(())
-}
-
-fn median(mut values: Vec<f64>) -> f64 {
-    values.sort_by(f64::total_cmp);
-    values[values.len() / 2]
 }

@@ -4,11 +4,12 @@ use std::env;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
+use bench_harness::rounds::{median, order};
+use bench_harness::table::{print_head, print_row, with_commas};
 
 use crate::messages::Load;
 use crate::options::{Build, Options, System};
 use crate::postgres_server::PostgresServer;
-use crate::rounds::{median, order, print_head, with_commas};
 use crate::turn::{self, Store};
 
 struct Contender<'a> {
@@ -40,12 +41,12 @@ pub async fn run(options: &Options) -> Result<()> {
     let mut columns: Vec<_> = contenders.iter().map(|contender| contender.build.name.clone()).collect();
     let ratios: Vec<_> = columns[..columns.len() - 1].iter().map(|name| format!("against {name}")).collect();
     columns.extend(ratios);
-    print_head("items per second", &columns.iter().map(String::as_str).collect::<Vec<_>>());
+    print_head("items per second", columns);
     for &millis in &options.millis {
         for &handlers in &options.handlers {
             let work = Duration::from_millis(millis.into());
             let load = Load { handlers, work, warm_up: options.turn / 2, measured: options.turn };
-            print_row(load, &take_turns(options, &contenders, load).await?);
+            print_rates(load, &take_turns(options, &contenders, load).await?);
         }
     }
     Ok(())
@@ -69,14 +70,14 @@ async fn take_turns(options: &Options, contenders: &[Contender<'_>], load: Load)
             outcome.added,
         );
     }
-    Ok(rates.into_iter().map(|rates| median(rates.into_iter())).collect())
+    Ok(rates.into_iter().map(median).collect())
 }
 
-fn print_row(load: Load, rates: &[f64]) {
+fn print_rates(load: Load, rates: &[f64]) {
     let Some((last, others)) = rates.split_last() else { return };
     let mut cells: Vec<_> = rates.iter().map(|rate| with_commas(*rate)).collect();
     cells.extend(others.iter().map(|other| format!("{:.2} ×", last / other)));
-    println!("| {} | {} |", title(load), cells.join(" | "));
+    print_row(&title(load), cells);
 }
 
 fn title(load: Load) -> String {

@@ -1,7 +1,5 @@
 //! Runs the same producers and handlers on quorate's queue, and on a table in PostgreSQL. README.md describes the method.
 
-#[path = "../../service/src/child.rs"]
-mod child;
 mod compare;
 mod messages;
 mod options;
@@ -9,12 +7,11 @@ mod postgres_server;
 mod postgres_table;
 mod quorate_queue;
 mod replica;
-#[path = "../../service/src/rounds.rs"]
-mod rounds;
 mod turn;
 mod workload;
 
 use anyhow::Result;
+use bench_harness::process::run_until_signal;
 use clap::Parser as _;
 use tokio::runtime::{Builder, Runtime};
 
@@ -26,5 +23,5 @@ fn main() -> Result<()> {
         return replica::serve(&Runtime::new()?);
     }
     let runtime = Builder::new_current_thread().enable_all().build()?;
-    runtime.block_on(child::run_until_signal(compare::run(&options)))
+    runtime.block_on(run_until_signal(compare::run(&options)))
 }

@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-pub const HOST: &str = "127.0.0.1";
 pub const REPLICAS: u16 = 3;
 /// The data of each item.
 pub const ITEM: [u8; 100] = [b'i'; 100];

@@ -4,9 +4,8 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
+use bench_harness::rounds::parse_seconds;
 use clap::{Parser, ValueEnum, value_parser};
-
-use crate::rounds::parse_seconds;
 
 /// Compares the queue of three processes that embed quorate with a table in one PostgreSQL server.
 ///

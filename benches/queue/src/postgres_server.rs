@@ -1,7 +1,6 @@
 //! A private PostgreSQL server with the default settings, in a temporary directory.
 
 use std::fs::{self, File};
-use std::net::TcpListener;
 use std::os::unix::fs::chown;
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
@@ -9,13 +8,12 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
+use bench_harness::members::{HOST, Ports};
 use rustix::process::{Pid, Signal, geteuid, kill_process};
 use tempfile::TempDir;
 use tokio::time::sleep;
 use tokio_postgres::Client;
 
-use crate::child::reserve_ports;
-use crate::messages::HOST;
 use crate::postgres_table::connect;
 
 /// Where Debian installs each major version.
@@ -32,7 +30,7 @@ pub struct PostgresServer {
     pub client: Client,
     _process: Postmaster,
     _dir: TempDir,
-    _reservation: TcpListener,
+    _ports: Ports,
 }
 
 struct Postmaster(Child);
@@ -55,8 +53,8 @@ impl PostgresServer {
         let programs = std::path::absolute(programs.map_or_else(newest_installed, Ok)?)?;
         let dir = TempDir::with_prefix("queue-bench-")?;
         let password = initialise(&programs, dir.path())?;
-        let (reservation, first_port) = reserve_ports()?;
-        let (port, log) = ((first_port + 1).to_string(), dir.path().join("log"));
+        let ports = Ports::reserve()?;
+        let (port, log) = (ports.get(1).to_string(), dir.path().join("log"));
         let mut command = unprivileged(&programs.join("postgres"), dir.path());
         // An empty directory for Unix sockets disables them.
         command.args(["-D", "data", "-h", HOST, "-p", &port, "-k", ""]).stderr(File::create(&log)?);
@@ -73,7 +71,7 @@ impl PostgresServer {
                 Err(_) => sleep(POLL_INTERVAL).await,
             }
         };
-        Ok(Self { connection, client, _process: process, _dir: dir, _reservation: reservation })
+        Ok(Self { connection, client, _process: process, _dir: dir, _ports: ports })
     }
 
     pub async fn version(&self) -> Result<String> {

@@ -1,11 +1,10 @@
 //! The process of one replica of the service.
 
-use std::io;
 use std::sync::Arc;
 
 use anyhow::Result;
-use rustix::process::{Signal, set_parent_process_death_signal};
-use serde_json::to_string;
+use bench_harness::process::Requests;
+use serde_json::json;
 use tokio::runtime::Runtime;
 use tokio::task::JoinSet;
 
@@ -23,33 +22,28 @@ pub trait WorkQueue: Send + Sync + 'static {
     fn consume(&self, index: usize, workload: Arc<Workload>) -> impl Future<Output = Result<()>> + Send;
 }
 
-/// Reads the settings and then the requests from stdin, and answers each line with a line.
+/// Opens the queue, and answers the bench's requests.
 pub fn serve(runtime: &Runtime) -> Result<()> {
-    set_parent_process_death_signal(Some(Signal::KILL))?;
-    let mut line = String::new();
-    io::stdin().read_line(&mut line)?;
-    match serde_json::from_str(&line)? {
+    let (requests, settings) = Requests::open()?;
+    match settings {
         Settings::Quorate { dir, id, members } => {
-            answer_all(runtime, runtime.block_on(QuorateQueue::start(dir, id, members))?)
+            answer_all(runtime, requests, runtime.block_on(QuorateQueue::start(dir, id, members))?)
         }
         Settings::Postgres { connection } => {
-            answer_all(runtime, runtime.block_on(PostgresTable::connect(&connection))?)
+            answer_all(runtime, requests, runtime.block_on(PostgresTable::connect(&connection))?)
         }
     }
 }
 
-fn answer_all(runtime: &Runtime, queue: impl WorkQueue) -> Result<()> {
+fn answer_all(runtime: &Runtime, requests: Requests, queue: impl WorkQueue) -> Result<()> {
     let queue = Arc::new(queue);
-    println!("{}", to_string(&())?);
-    for line in io::stdin().lines() {
-        let answer = match serde_json::from_str(&line?)? {
-            Request::Fill(items) => to_string(&runtime.block_on(queue.fill(items))?)?,
-            Request::Run(load) => to_string(&runtime.block_on(run(&queue, load))?)?,
-            Request::Depth => to_string(&runtime.block_on(queue.depth())?)?,
-        };
-        println!("{answer}");
-    }
-    Ok(())
+    requests.answer(|request| {
+        Ok(match request {
+            Request::Fill(items) => json!(runtime.block_on(queue.fill(items))?),
+            Request::Run(load) => json!(runtime.block_on(run(&queue, load))?),
+            Request::Depth => json!(runtime.block_on(queue.depth())?),
+        })
+    })
 }
 
 async fn run(queue: &Arc<impl WorkQueue>, load: Load) -> Result<Outcome> {

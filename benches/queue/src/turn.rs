@@ -1,17 +1,17 @@
 //! One turn of one system, with new processes and a new queue.
 
-use std::fs::File;
 use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
+use bench_harness::members::{Ports, peer_addresses};
+use bench_harness::process::{Worker, flush_disk};
 use futures_util::future::try_join_all;
 use tempfile::TempDir;
 use tokio::time::{sleep, timeout};
 
-use crate::child::{Server, reserve_ports};
-use crate::messages::{HOST, Load, Outcome, REPLICAS, Request, Settings};
+use crate::messages::{Load, Outcome, REPLICAS, Request, Settings};
 use crate::postgres_server::PostgresServer;
 use crate::postgres_table;
 
@@ -31,9 +31,8 @@ pub enum Store<'a> {
 /// Runs three replicas of `program`, which divide the handlers of `load` among them.
 pub async fn run(program: &Path, store: Store<'_>, depth: u32, load: Load) -> Result<Outcome> {
     let dir = TempDir::with_prefix("queue-bench-")?;
-    let (_reservation, first_port) = reserve_ports()?;
-    let members: Vec<(u64, _)> =
-        (1..=REPLICAS).map(|id| (id.into(), format!("{HOST}:{}", first_port + id))).collect();
+    let ports = Ports::reserve()?;
+    let members = peer_addresses(&ports.members(REPLICAS.into(), 0)?);
     let settings = members.iter().map(|&(id, _)| match store {
         Store::Embedded => {
             Settings::Quorate { dir: dir.path().join(id.to_string()), id, members: members.clone() }
@@ -44,10 +43,10 @@ pub async fn run(program: &Path, store: Store<'_>, depth: u32, load: Load) -> Re
         server.client.batch_execute(postgres_table::CREATE).await?;
     }
     let turn = async {
-        let mut replicas = try_join_all(settings.map(|settings| start(program, settings))).await?;
+        let start = async |settings| Worker::serve(Command::new(program), &settings).await;
+        let mut replicas = try_join_all(settings.map(&start)).await?;
         replicas[0].ask::<()>(&Request::Fill(depth)).await?;
-        // The writes of earlier turns must not slow this one down.
-        rustix::fs::syncfs(File::open(dir.path())?)?;
+        flush_disk(dir.path())?;
         let outcome = run_load(&mut replicas, load).await?;
         ensure!(outcome.measured > 0.0, "no item was handled in the measured time; try more --seconds");
         check_depth(&mut replicas[0], depth, outcome).await?;
@@ -62,13 +61,7 @@ pub async fn run(program: &Path, store: Store<'_>, depth: u32, load: Load) -> Re
     Ok(outcome)
 }
 
-async fn start(program: &Path, settings: Settings) -> Result<Server> {
-    let mut replica = Server::start(Command::new(program).arg("--serve"))?;
-    replica.ask::<()>(&settings).await?;
-    Ok(replica)
-}
-
-async fn run_load(replicas: &mut [Server], load: Load) -> Result<Outcome> {
+async fn run_load(replicas: &mut [Worker], load: Load) -> Result<Outcome> {
     let runs = replicas.iter_mut().zip(0..).map(async |(replica, index)| {
         let handlers = load.handlers / REPLICAS + u16::from(index < load.handlers % REPLICAS);
         replica.ask(&Request::Run(Load { handlers, ..load })).await
@@ -77,7 +70,7 @@ async fn run_load(replicas: &mut [Server], load: Load) -> Result<Outcome> {
 }
 
 /// Fails unless each handled item has left the queue. An item that was handled twice would otherwise raise the rate.
-async fn check_depth(replica: &mut Server, at_start: u32, outcome: Outcome) -> Result<()> {
+async fn check_depth(replica: &mut Worker, at_start: u32, outcome: Outcome) -> Result<()> {
     let Outcome { handled, added, .. } = outcome;
     let began = Instant::now();
     loop {

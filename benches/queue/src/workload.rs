@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
-use rustix::time::{ClockId, clock_gettime};
+use bench_harness::process::processor_time;
 use tokio::sync::{RwLock, Semaphore};
 use tokio::time::{sleep, sleep_until};
 
@@ -93,8 +93,4 @@ impl Workload {
             added: self.added.load(Ordering::Relaxed),
         }
     }
-}
-
-fn processor_time() -> Result<Duration> {
-    Ok(clock_gettime(ClockId::ProcessCPUTime).try_into()?)
 }

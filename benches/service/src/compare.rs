@@ -1,13 +1,13 @@
 //! The loads. The systems take turns in each round.
 
 use anyhow::{Result, ensure};
+use bench_harness::rounds::order;
 use futures_util::future::try_join_all;
 
 use crate::ensemble::{Ensemble, Measured, Writers};
 use crate::messages::{Call, End, Request, TASKS, Writes};
 use crate::options::{Load, Options, System};
 use crate::report::{self, Series};
-use crate::rounds::order;
 
 pub async fn run(options: &Options) -> Result<()> {
     let cores = std::thread::available_parallelism()?;

@@ -3,19 +3,12 @@
 use std::time::Instant;
 
 use anyhow::Result;
+use bench_harness::members::{HOST, Member};
+use bench_harness::zookeeper::{Operation, ZooKeeperConnection};
 use futures_util::future::try_join_all;
 use tokio::net::TcpStream;
 
-use crate::messages::{HOST, Member, Outcome, VALUE_LEN, Writes, paths};
-use crate::zookeeper::ZooKeeperConnection;
-
-/// The requests of [`ZooKeeperConnection`], which imports this type.
-#[expect(dead_code, reason = "this bench only sets")]
-pub enum Operation {
-    Create,
-    Get,
-    Set,
-}
+use crate::messages::{Outcome, VALUE_LEN, Writes, paths};
 
 /// Runs `writes` at each member, with a connection in place of each task.
 pub async fn write(members: &[Member], writes: Writes) -> Result<Outcome> {

@@ -1,20 +1,19 @@
 //! The three processes of one system.
 
 use std::env;
-use std::fs::File;
-use std::net::TcpListener;
 use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
+use bench_harness::members::{HOST, Member, Ports};
+use bench_harness::process::{Worker, flush_disk, processor_time};
 use futures_util::future::try_join_all;
 use serde::de::DeserializeOwned;
 use tempfile::TempDir;
 use tokio::time::{sleep, timeout};
 
-use crate::child::{Server, reserve_ports};
 use crate::connection;
-use crate::messages::{HOST, Member, Outcome, Request, Settings, Status, Writes, processor_time};
+use crate::messages::{Outcome, Request, Settings, Status, Writes};
 use crate::options::System;
 
 /// How much longer than planned a start, a request or a turn may take before the bench fails.
@@ -46,23 +45,24 @@ pub struct Measured {
 pub struct Ensemble {
     pub system: System,
     members: Vec<Member>,
-    servers: Vec<Server>,
+    servers: Vec<Worker>,
     dir: TempDir,
-    _reservation: TcpListener,
+    _ports: Ports,
 }
 
 impl Ensemble {
     /// Starts servers without data, and waits until they are ready.
     pub async fn start(system: System) -> Result<Self> {
-        let (dir, (reservation, members)) = (TempDir::with_prefix("service-bench-")?, assign_ports()?);
+        let dir = TempDir::with_prefix("service-bench-")?;
+        let ports = Ports::reserve()?;
+        let members = ports.members(3, 0)?;
         let start = |&own: &Member| {
             let dir = dir.path().join(own.id.to_string());
-            start_server(&Settings { system, dir, own, members: members.clone() })
+            start_server(Settings { system, dir, own, members: members.clone() })
         };
-        let servers = members.iter().map(start).collect::<Result<_>>()?;
-        let mut ensemble = Self { system, members, servers, dir, _reservation: reservation };
-        limit(Duration::ZERO, ensemble.statuses()).await.with_context(|| format!("cannot start {system}"))?;
-        Ok(ensemble)
+        let started = limit(Duration::ZERO, try_join_all(members.iter().map(start))).await;
+        let servers = started.with_context(|| format!("cannot start {system}"))?;
+        Ok(Self { system, members, servers, dir, _ports: ports })
     }
 
     /// Sends a request to the leader, and waits until the servers have finished all work that follows from it.
@@ -121,7 +121,7 @@ impl Ensemble {
     async fn wait_until_idle(&mut self) -> Result<Vec<Status>> {
         let mut before = total_time(&self.statuses().await?);
         loop {
-            rustix::fs::syncfs(File::open(self.dir.path())?)?;
+            flush_disk(self.dir.path())?;
             sleep(IDLE_TIME).await;
             let statuses = self.statuses().await?;
             if total_time(&statuses) - before < IDLE_TIME / 10 {
@@ -140,15 +140,9 @@ async fn limit<T>(planned: Duration, work: impl Future<Output = Result<T>>) -> R
     timeout(planned + TIMEOUT, work).await.context("the servers take too long")?
 }
 
-fn start_server(settings: &Settings) -> Result<Server> {
+async fn start_server(settings: Settings) -> Result<Worker> {
     let mut command = Command::new(env::current_exe()?);
     // hiqlite's servers join each other over HTTP, and would use a proxy from the environment.
-    Server::start(command.arg("--serve").arg(serde_json::to_string(settings)?).env("NO_PROXY", HOST))
-}
-
-fn assign_ports() -> Result<(TcpListener, Vec<Member>)> {
-    let (reservation, first) = reserve_ports()?;
-    let member =
-        |id: u16| Member { id: id.into(), peer_port: first + 2 * id, client_port: first + 2 * id + 1 };
-    Ok((reservation, (1..=3).map(member).collect()))
+    command.env("NO_PROXY", HOST);
+    Worker::serve(command, &settings).await
 }

@@ -3,11 +3,13 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
+use bench_harness::members::{HOST, Member};
+use bench_harness::process::processor_time;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use hiqlite::{CacheVariants, Client, LogSync, Node, NodeConfig};
 use tokio::time::sleep;
 
-use crate::messages::{HOST, KEYS, Member, Settings, Status, processor_time};
+use crate::messages::{KEYS, Settings, Status};
 
 /// hiqlite requires a secret. It only authenticates a new connection.
 const SECRET: &str = "only for this bench";
@@ -37,8 +39,8 @@ impl HiqliteServer {
     pub async fn start(settings: &Settings) -> Result<Self> {
         let node = |member: &Member| Node {
             id: member.id,
-            addr_raft: format!("{HOST}:{}", member.peer_port),
-            addr_api: format!("{HOST}:{}", member.client_port),
+            addr_raft: member.peer_address(),
+            addr_api: member.client_address(),
         };
         let config = NodeConfig {
             node_id: settings.own.id,

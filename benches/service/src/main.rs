@@ -1,6 +1,5 @@
 //! Runs the same writes on a service that embeds quorate, and on one that embeds hiqlite. README.md describes the method.
 
-mod child;
 mod compare;
 mod connection;
 mod ensemble;
@@ -10,12 +9,9 @@ mod options;
 mod process;
 mod quorate_server;
 mod report;
-mod rounds;
-#[expect(dead_code, reason = "this bench needs no watches")]
-#[path = "../../ensemble/src/zookeeper.rs"]
-mod zookeeper;
 
 use anyhow::Result;
+use bench_harness::process::run_until_signal;
 use clap::Parser as _;
 use tokio::runtime::{Builder, Runtime};
 
@@ -23,11 +19,9 @@ use options::Options;
 
 fn main() -> Result<()> {
     let options = Options::parse();
-    match &options.serve {
-        Some(settings) => process::serve(&Runtime::new()?, &serde_json::from_str(settings)?),
-        None => Builder::new_current_thread()
-            .enable_all()
-            .build()?
-            .block_on(child::run_until_signal(compare::run(&options))),
+    if options.serve {
+        return process::serve(&Runtime::new()?);
     }
+    let runtime = Builder::new_current_thread().enable_all().build()?;
+    runtime.block_on(run_until_signal(compare::run(&options)))
 }

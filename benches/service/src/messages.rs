@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use rustix::time::{ClockId, clock_gettime};
+use bench_harness::members::Member;
 use serde::{Deserialize, Serialize};
 
 use crate::options::System;
@@ -13,23 +13,15 @@ pub const KEYS: u64 = 1_000;
 pub const VALUE_LEN: usize = 100;
 /// The most tasks that write in one process.
 pub const TASKS: usize = 10;
-pub const HOST: &str = "127.0.0.1";
 
-/// The settings of one server.
+/// The first message to a server. Answered with `()` once it can be used.
 #[derive(Serialize, Deserialize)]
 pub struct Settings {
     pub system: System,
     pub dir: PathBuf,
+    /// Its client port has hiqlite's API, or ZooKeeper's protocol.
     pub own: Member,
     pub members: Vec<Member>,
-}
-
-#[derive(Clone, Copy, Serialize, Deserialize)]
-pub struct Member {
-    pub id: u64,
-    pub peer_port: u16,
-    /// The port of hiqlite's API, or of ZooKeeper's protocol.
-    pub client_port: u16,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -108,9 +100,4 @@ impl Outcome {
 /// Returns the path of the znode for each key.
 pub fn paths() -> Vec<String> {
     (0..KEYS).map(|key| format!("/{key}")).collect()
-}
-
-/// Returns the processor time of this process, with that of its ended threads.
-pub fn processor_time() -> anyhow::Result<Duration> {
-    Ok(clock_gettime(ClockId::ProcessCPUTime).try_into()?)
 }

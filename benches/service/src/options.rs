@@ -3,10 +3,9 @@
 use std::fmt;
 use std::time::Duration;
 
+use bench_harness::rounds::parse_seconds;
 use clap::{Parser, ValueEnum, value_parser};
 use serde::{Deserialize, Serialize};
-
-use crate::rounds::parse_seconds;
 
 /// Compares three processes that embed quorate with three that embed hiqlite.
 ///
@@ -28,9 +27,9 @@ pub struct Options {
     /// The size of the values in the state of `large`.
     #[arg(long, default_value_t = 100)]
     pub megabytes: u16,
-    /// Runs one server, with these settings in JSON.
+    /// Runs one server, which reads its requests from stdin.
     #[arg(long, hide = true)]
-    pub serve: Option<String>,
+    pub serve: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, ValueEnum)]

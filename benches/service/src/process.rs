@@ -1,14 +1,13 @@
 //! The process of one server. It also generates the load, as a service does.
 
-use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
+use bench_harness::process::Requests;
 use futures_util::future::try_join_all;
-use rustix::process::{Signal, set_parent_process_death_signal};
-use serde_json::to_string;
+use serde_json::{Value, json};
 use tokio::runtime::Runtime;
 use tokio::time::sleep;
 
@@ -25,27 +24,24 @@ enum Server {
     Hiqlite(HiqliteServer),
 }
 
-/// Starts a server. Then answers each line of input with a line of output.
-pub fn serve(runtime: &Runtime, settings: &Settings) -> Result<()> {
-    set_parent_process_death_signal(Some(Signal::KILL))?;
+/// Starts a server, and answers the bench's requests.
+pub fn serve(runtime: &Runtime) -> Result<()> {
+    let (requests, settings) = Requests::open::<Settings>()?;
     let server = Arc::new(match settings.system {
-        System::Hiqlite => Server::Hiqlite(runtime.block_on(HiqliteServer::start(settings))?),
-        _ => Server::Quorate(Box::new(runtime.block_on(QuorateServer::start(settings))?)),
+        System::Hiqlite => Server::Hiqlite(runtime.block_on(HiqliteServer::start(&settings))?),
+        _ => Server::Quorate(Box::new(runtime.block_on(QuorateServer::start(&settings))?)),
     });
-    for line in io::stdin().lines() {
-        println!("{}", runtime.block_on(answer(&server, serde_json::from_str(&line?)?))?);
-    }
-    Ok(())
+    requests.answer(|request| runtime.block_on(answer(&server, request)))
 }
 
-async fn answer(server: &Arc<Server>, request: Request) -> Result<String> {
+async fn answer(server: &Arc<Server>, request: Request) -> Result<Value> {
     let bytes = |megabytes| usize::from(megabytes) * 1_000_000;
     Ok(match (request, &**server) {
-        (Request::Status, _) => to_string(&server.status().await?)?,
-        (Request::Write(writes), _) => to_string(&run_turn(server, writes).await?)?,
-        (Request::Fill { megabytes }, Server::Quorate(own)) => to_string(&own.fill(bytes(megabytes)).await?)?,
-        (Request::Fill { megabytes }, Server::Hiqlite(own)) => to_string(&own.fill(bytes(megabytes)).await?)?,
-        (Request::CreateNodes, Server::Quorate(own)) => to_string(&own.create_nodes().await?)?,
+        (Request::Status, _) => json!(server.status().await?),
+        (Request::Write(writes), _) => json!(run_turn(server, writes).await?),
+        (Request::Fill { megabytes }, Server::Quorate(own)) => json!(own.fill(bytes(megabytes)).await?),
+        (Request::Fill { megabytes }, Server::Hiqlite(own)) => json!(own.fill(bytes(megabytes)).await?),
+        (Request::CreateNodes, Server::Quorate(own)) => json!(own.create_nodes().await?),
         (Request::CreateNodes, Server::Hiqlite(_)) => bail!("hiqlite has no znodes"),
     })
 }

@@ -6,6 +6,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use anyhow::Result;
+use bench_harness::members::peer_addresses;
+use bench_harness::process::processor_time;
 use futures_util::future::try_join_all;
 use quorate::client::MachineClient;
 use quorate::machine::{Context, Machine};
@@ -15,7 +17,7 @@ use quorate_zookeeper::{ServeOptions, Service};
 use serde::{Deserialize, Serialize};
 use tokio::net::TcpListener;
 
-use crate::messages::{Call, HOST, KEYS, Settings, Status, TASKS, VALUE_LEN, paths, processor_time};
+use crate::messages::{Call, KEYS, Settings, Status, TASKS, VALUE_LEN, paths};
 use crate::options::System;
 
 const MACHINE: &str = "map";
@@ -59,7 +61,7 @@ pub struct QuorateServer {
 
 impl QuorateServer {
     pub async fn start(settings: &Settings) -> Result<Self> {
-        let members = settings.members.iter().map(|one| (one.id, format!("{HOST}:{}", one.peer_port)));
+        let members = peer_addresses(&settings.members);
         let mut builder = Server::builder(&settings.dir).members(settings.own.id, members);
         builder = builder.machine::<Map>(MACHINE);
         if settings.system == System::SecondCopy {
@@ -84,7 +86,7 @@ impl QuorateServer {
             }
         });
 
-        let listener = TcpListener::bind((HOST, settings.own.client_port)).await?;
+        let listener = TcpListener::bind(settings.own.client_address()).await?;
         let (zookeeper, driver) = quorate_zookeeper::serve(server.node(), listener, ServeOptions::default())?;
         tokio::spawn(driver);
 

@@ -1,8 +1,10 @@
 //! The results, as Markdown tables.
 
+use bench_harness::rounds::median;
+use bench_harness::table::{print_head, print_row, with_commas};
+
 use crate::ensemble::Measured;
 use crate::options::System;
-use crate::rounds::{median, print_head, with_commas};
 
 /// The turns of one contender under one load.
 pub struct Series {
@@ -55,13 +57,13 @@ impl Series {
 pub fn print_rates(unit: &str, rows: &[(&str, Vec<Series>)]) {
     let Some((_, first)) = rows.first() else { return };
     let names = first.iter().map(|series| series.name.as_str());
-    print_head(unit, &names.chain((first.len() == 2).then_some("ratio")).collect::<Vec<_>>());
+    print_head(unit, names.chain((first.len() == 2).then_some("ratio")));
     for (title, row) in rows {
         let mut cells: Vec<_> = row.iter().map(|series| with_commas(series.median(rate))).collect();
         if let [first, second] = row.as_slice() {
             cells.push(format!("{:.2} ×", second.median(rate) / first.median(rate)));
         }
-        println!("| {title} | {} |", cells.join(" | "));
+        print_row(title, cells);
     }
     for (title, row) in rows {
         row.iter().for_each(|series| series.print_disturbances(title));
@@ -71,27 +73,27 @@ pub fn print_rates(unit: &str, rows: &[(&str, Vec<Series>)]) {
 /// Prints a column for each system.
 pub fn print_large(title: &str, systems: &[System], all: &[Series]) {
     let find = |wanted| systems.iter().position(|system| *system == wanted).map(|index| &all[index]);
-    let print_row = |title: &str, skipped: &[System], cell: &dyn Fn(&Series) -> String| {
+    let print_figure = |title: &str, skipped: &[System], cell: &dyn Fn(&Series) -> String| {
         let cell = |(system, series)| if skipped.contains(system) { String::new() } else { cell(series) };
-        println!("| {title} | {} |", systems.iter().zip(all).map(cell).collect::<Vec<_>>().join(" | "));
+        print_row(title, systems.iter().zip(all).map(cell));
     };
-    print_head(title, &all.iter().map(|series| series.name.as_str()).collect::<Vec<_>>());
-    print_row("writes per second", &[], &|series| with_commas(series.median(rate)));
+    print_head(title, all.iter().map(|series| &series.name));
+    print_figure("writes per second", &[], &|series| with_commas(series.median(rate)));
     if let Some(hiqlite) = find(System::Hiqlite) {
-        print_row("ratio to hiqlite", &[System::Hiqlite], &|series| {
+        print_figure("ratio to hiqlite", &[System::Hiqlite], &|series| {
             format!("{:.2} ×", series.median(rate) / hiqlite.median(rate))
         });
     }
-    print_row("processor time per write", &[], &|series| {
+    print_figure("processor time per write", &[], &|series| {
         format!("{:.1} µs", series.median(micros_per_write))
     });
-    print_row("longest write", &[], &|series| format!("{:.1} ms", series.median(longest_millis)));
+    print_figure("longest write", &[], &|series| format!("{:.1} ms", series.median(longest_millis)));
     if let Some(without) = find(System::NoSnapshots) {
         let skipped = [System::Hiqlite, System::NoSnapshots];
-        print_row("longest write, ratio to that without snapshots", &skipped, &|series| {
+        print_figure("longest write, ratio to that without snapshots", &skipped, &|series| {
             format!("{:.2} ×", series.median(longest_millis) / without.median(longest_millis))
         });
-        print_row("share of snapshots in the processor time", &skipped, &|series| {
+        print_figure("share of snapshots in the processor time", &skipped, &|series| {
             format!("{:.0} %", 100.0 * (1.0 - without.ratio(series, micros_per_write)))
         });
     }

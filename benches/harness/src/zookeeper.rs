@@ -1,4 +1,4 @@
-//! The part of ZooKeeper's client protocol that the workloads need (`zookeeper.jute`).
+//! The part of ZooKeeper's client protocol that the load generators need (`zookeeper.jute`).
 
 use std::collections::VecDeque;
 use std::time::Instant;
@@ -8,8 +8,6 @@ use bytes::{Buf as _, BufMut as _, BytesMut};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
-use crate::connection::Operation;
-
 const CREATE: i32 = 1;
 const GET_DATA: i32 = 4;
 const SET_DATA: i32 = 5;
@@ -17,6 +15,13 @@ const CLOSE_SESSION: i32 = -11;
 const EVENT_XID: i32 = -1;
 const ALL_PERMISSIONS: i32 = 31;
 const SESSION_TIMEOUT_MILLIS: i32 = 40_000;
+
+#[derive(Clone, Copy, PartialEq)]
+pub enum Operation {
+    Create,
+    Get,
+    Set,
+}
 
 /// A connection with its own session. It allocates nothing per request.
 pub struct ZooKeeperConnection {
