@@ -32,7 +32,7 @@ windows() {
     local built=$CARGO_TARGET_DIR/x86_64-pc-windows-gnu/debug
     rm -f "$built"/deps/quorate-*.exe
     local flags=(--locked --ignore-rust-version -Zbuild-std --target x86_64-pc-windows-gnu --profile dev --features http,tokio)
-    cargo test "${flags[@]}" --no-run --lib
+    cargo test "${flags[@]}" --no-run -p quorate --lib
     cargo build "${flags[@]}" --example embedded_quorum --example peer_host --example replicas
     export WINEPREFIX=$CARGO_TARGET_DIR/wine WINEDEBUG=-all
     [ -d "$WINEPREFIX" ] || in_wine winecfg -v win10

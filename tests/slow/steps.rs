@@ -1,13 +1,7 @@
 //! Checks that no request of an unauthenticated client makes a server take a long step. A step is one call of the
 //! server's state machine. The length of a step is measured in units of work, which are the same on every machine.
 
-#[path = "../../benches/trio/alone.rs"]
-mod alone;
-#[path = "../../benches/trio/demands.rs"]
-mod demands;
-#[path = "../../benches/trio/pauses.rs"]
-mod pauses;
-
+use core_bench::demands;
 use quorate::peer::Limits;
 
 /// The largest requests grow in proportion to this limit. A low one keeps the test short, and exposes every other large step.

@@ -5,13 +5,13 @@ use std::fmt;
 
 use anyhow::{Result, ensure};
 use bytes::{Buf as _, Bytes};
+use core_bench::peer::Trio;
 use quorate::machine::{Context, Machine, Machines};
 use quorate::peer::Request;
 use quorate::types::{Condition, Conditions, ExpectedVersion, RequestPath, Write};
 use serde::{Deserialize, Serialize};
 
 use crate::Library;
-use crate::peer_trio::Trio;
 
 const KEYS: u64 = 1_000;
 

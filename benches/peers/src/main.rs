@@ -1,31 +1,20 @@
 //! Compares the commit rates of quorate and other libraries, each with three servers on one thread. README.md describes the method.
 
-#[path = "../../trio/alone.rs"]
-#[allow(dead_code, reason = "this bench uses only part of the shared module")]
-mod alone;
 mod consensus_trio;
 mod key_value;
 mod omnipaxos_trio;
 mod openraft_trio;
-#[path = "../../trio/pauses.rs"]
-#[allow(dead_code, reason = "this bench uses only part of the shared module")]
-mod pauses;
-#[path = "../../trio/peer.rs"]
-#[allow(dead_code, reason = "this bench uses only part of the shared module")]
-mod peer_trio;
 mod raft_trio;
 mod reads;
-#[path = "../../trio/zab.rs"]
-mod zab_trio;
 
 use std::num::NonZeroUsize;
-use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
 use bench_harness::rounds::median;
 use bench_harness::table::{print_head, print_row};
 use bytes::Bytes;
-use rustix::time::{ClockId, clock_gettime};
+use core_bench::pauses::cpu_time;
+use core_bench::{peer, zab};
 
 const USAGE: &str = "usage: peers-bench [--rounds N | --once ROW]";
 const BATCHES: [u64; 4] = [1, 64, 256, 1_024];
@@ -45,7 +34,7 @@ const LIBRARIES: [(&str, Round); 11] = [
     ("openraft 0.10.2, batches", round::<openraft_trio::OpenRaftTrio<false>>),
     ("quorate, `Consensus`, tasks", round::<consensus_trio::TaskTrio>),
     ("quorate, `Consensus`, batches", round::<consensus_trio::ConsensusTrio>),
-    ("quorate, ZAB alone", round::<zab_trio::Trio>),
+    ("quorate, ZAB alone", round::<zab::Trio>),
     ("quorate, whole `Peer`", round::<TreeTrio<false>>),
     ("quorate, a key-value machine", round::<key_value::MachineTrio<false>>),
     ("quorate, sets with ids, frames and records", round::<TreeTrio<true>>),
@@ -71,9 +60,9 @@ trait Library: Sized {
     }
 }
 
-impl Library for zab_trio::Trio {
+impl Library for zab::Trio {
     fn start() -> Result<Self> {
-        Ok(Self::new())
+        Ok(zab::Trio::start())
     }
 
     fn commit_batch(&mut self, batch: u64, payload: &Bytes) -> Result<()> {
@@ -83,11 +72,11 @@ impl Library for zab_trio::Trio {
 }
 
 /// Three whole peers that set a node. `WHOLE` adds request ids, frames and log records.
-struct TreeTrio<const WHOLE: bool>(peer_trio::Trio);
+struct TreeTrio<const WHOLE: bool>(peer::Trio);
 
 impl<const WHOLE: bool> Library for TreeTrio<WHOLE> {
     fn start() -> Result<Self> {
-        Ok(Self(peer_trio::Trio::tuned(true, WHOLE, |_| {})))
+        Ok(Self(peer::Trio::tuned(true, WHOLE, |_| {})))
     }
 
     fn commit_batch(&mut self, batch: u64, payload: &Bytes) -> Result<()> {
@@ -97,12 +86,11 @@ impl<const WHOLE: bool> Library for TreeTrio<WHOLE> {
 }
 
 fn round<T: Library>(batch: u64) -> Result<f64> {
-    let processor_time = || Duration::try_from(clock_gettime(ClockId::ThreadCPUTime));
     let (mut trio, payload) = (T::start()?, Bytes::from(vec![7; 100]));
     trio.commit_all(WARM_UP, batch, &payload)?;
-    let started = processor_time()?;
+    let started = cpu_time();
     measured(&mut trio, batch, &payload)?;
-    let elapsed = processor_time()? - started;
+    let elapsed = cpu_time() - started;
     trio.verify(WARM_UP + COMMITS, &payload)?;
     Ok(COMMITS as f64 / elapsed.as_secs_f64())
 }

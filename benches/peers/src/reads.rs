@@ -6,11 +6,10 @@ use std::time::Instant;
 
 use anyhow::{Result, anyhow};
 use bytes::Bytes;
+use core_bench::alone::SingleServer;
 use quorate::LocalEnsemble;
 use quorate::peer::Limits;
 use quorate::types::{Acl, CreateMode, Read, Write};
-
-use crate::alone::SingleServer;
 
 const READS: u32 = 100_000;
 const DATA: &[u8] = &[7; 100];

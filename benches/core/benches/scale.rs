@@ -4,21 +4,13 @@
 //! The bench runs a single `Peer` without disk or network, and needs 5 GB of memory. A numeric argument, such as 100,
 //! divides the largest node, session and watch counts by that number.
 
-#![expect(clippy::expect_used, clippy::panic, reason = "a benchmark may panic on failure")]
-
-#[path = "trio/alone.rs"]
-#[allow(dead_code, reason = "this bench uses only part of the shared module")]
-mod alone;
-#[path = "trio/pauses.rs"]
-#[allow(dead_code, reason = "this bench uses only part of the shared module")]
-mod pauses;
+#![expect(clippy::expect_used, reason = "a benchmark may panic on failure")]
 
 use bytes::Bytes;
+use core_bench::alone::SingleServer;
+use core_bench::pauses::{cpu_time, resident};
 use quorate::peer::{ReadLevel, Request};
 use quorate::types::{Acl, ClientId, CreateMode, ExpectedVersion, Read, RequestPath, Write};
-
-use self::alone::SingleServer;
-use self::pauses::{cpu_time, resident};
 
 const DATA: Option<Bytes> = Some(Bytes::from_static(&[7; 100]));
 

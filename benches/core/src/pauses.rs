@@ -10,7 +10,6 @@ use rustix::time::{ClockId, clock_gettime};
 pub struct Pauses(pub Vec<Duration>);
 
 impl Pauses {
-    #[allow(dead_code, reason = "not every bench uses it")]
     pub fn measure<T>(&mut self, step: impl FnOnce() -> T) -> T {
         let started = cpu_time();
         let done = step();
@@ -37,7 +36,6 @@ pub fn cpu_time() -> Duration {
 }
 
 /// Returns the size of the resident set in bytes, or 0 if there is no `/proc`.
-#[allow(dead_code, reason = "not every bench uses it")]
 pub fn resident() -> u64 {
     let pages = std::fs::read_to_string("/proc/self/statm").ok();
     pages.and_then(|text| text.split(' ').nth(1)?.parse::<u64>().ok()).map_or(0, |pages| pages * 4096)

@@ -7,12 +7,10 @@
 
 #![expect(clippy::expect_used, reason = "a benchmark may panic on failure")]
 
-#[path = "trio/pauses.rs"]
-mod pauses;
-
 use std::time::Duration;
 
 use bytes::Bytes;
+use core_bench::pauses::{Pauses, cpu_time};
 use quorate::hooks::peer_without_records;
 use quorate::peer::{
     ClientRequest, Delivery, DeliveryBatch, Ensemble, Input, Output, Peer, PeerConfig, PeerEvent, Request,
@@ -22,8 +20,6 @@ use quorate::types::{
     Acl, ClientId, ClusterId, CreateMode, DiskState, Epoch, ExpectedVersion, Now, Recovered, ServerId,
     SnapshotChunk, Time, WallTime, Write, Zxid,
 };
-
-use self::pauses::{Pauses, cpu_time};
 
 const CLIENT: ClientId = ClientId::new(1);
 const NODES: u64 = 1_000_000;

@@ -10,7 +10,7 @@ use quorate::types::{
     Write, Zxid,
 };
 
-use super::alone::{SingleServer, Step};
+use crate::alone::{SingleServer, Step};
 
 /// Sends all expensive requests to a server that has `nodes` children below one node, and more nodes elsewhere. Reports the
 /// largest step that each request causes.

@@ -1,16 +1,8 @@
-//! Measures the most expensive step that each kind of client request can cause on a server with a million nodes: `cargo
-//! bench --bench steps`.
+//! Measures the most expensive step that each kind of client request can cause on a server with a million nodes:
+//! `cargo bench --bench steps`.
 
-#![expect(clippy::expect_used, clippy::panic, reason = "a benchmark may panic on failure")]
-
-#[path = "trio/alone.rs"]
-mod alone;
-#[path = "trio/demands.rs"]
-mod demands;
-#[path = "trio/pauses.rs"]
-mod pauses;
-
-use alone::{SingleServer, Step};
+use core_bench::alone::{SingleServer, Step};
+use core_bench::demands;
 use quorate::peer::Limits;
 
 fn main() {

@@ -5,16 +5,12 @@
 
 #![expect(clippy::expect_used, reason = "a benchmark may panic on failure")]
 
-#[path = "trio/pauses.rs"]
-mod pauses;
-
 use std::time::Duration;
 
 use bytes::Bytes;
+use core_bench::pauses::{Pauses, cpu_time, resident};
 use quorate::tree::{Tree, TreeLimits};
 use quorate::types::{Acl, Caller, Change, Lifetime, Read, SessionId, Txn, WallTime, ZnodePath, Zxid};
-
-use self::pauses::{Pauses, cpu_time, resident};
 
 const NODES: u64 = 1_000_000;
 const DIRECTORIES: u64 = 1_000;

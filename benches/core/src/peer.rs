@@ -1,8 +1,5 @@
 //! Three whole peers in memory on one thread, without disks and network.
 
-#[path = "io.rs"]
-mod io;
-
 use std::hint::black_box;
 
 use bytes::Bytes;
@@ -16,7 +13,7 @@ use quorate::types::{
     Recovered, RequestId, ServerId, Time, WallTime, Write, Zxid,
 };
 
-use io::Io;
+use crate::io::Io;
 
 const CLIENT: ClientId = ClientId::new(1);
 

@@ -15,7 +15,7 @@ pub struct Trio {
 
 impl Trio {
     /// Starts the servers: server 1 leads, 2 and 3 follow.
-    pub fn new() -> Self {
+    pub fn start() -> Self {
         let ids = [1, 2, 3].map(ServerId::new);
         let recovered = Recovered {
             accepted_epoch: Epoch::ZERO,

@@ -13,7 +13,7 @@ use quorate::types::{
     Write, Zxid,
 };
 
-use super::pauses::cpu_time;
+use crate::pauses::cpu_time;
 
 /// The cost of a step: one call of the peer, with the outputs that follow.
 #[derive(Clone, Copy, Default, Debug)]
@@ -51,13 +51,11 @@ impl SingleServer {
     }
 
     /// Creates a server that keeps its whole log in memory, so that it can be [restarted](Self::restart).
-    #[allow(dead_code, reason = "not every bench uses it")]
     pub fn with_log() -> Self {
         Self::start(empty_disk(), Some(empty_disk()), Limits::default())
     }
 
     /// Starts the server again from its log, and runs until it leads.
-    #[allow(dead_code, reason = "not every bench uses it")]
     pub fn restart(self) -> Self {
         Self::start(self.disk.expect("the server has kept its log"), None, Limits::default())
     }

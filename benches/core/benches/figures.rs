@@ -11,13 +11,9 @@
 
 #![allow(missing_docs, clippy::expect_used, clippy::indexing_slicing, reason = "acceptable in a benchmark")]
 
-#[path = "trio/peer.rs"]
-mod peers;
-#[path = "trio/zab.rs"]
-mod zabs;
-
 use bytes::Bytes;
-use rustix::time::{ClockId, clock_gettime};
+use core_bench::pauses::cpu_time;
+use core_bench::{peer, zab};
 
 /// The number of writes in a round.
 const WRITES: u64 = 2048;
@@ -49,9 +45,9 @@ fn main() {
     }
     for _ in 0..rounds {
         for case in &mut cases {
-            let started = cpu_nanos();
+            let started = cpu_time();
             (case.round)();
-            case.nanos.push(cpu_nanos() - started);
+            case.nanos.push((cpu_time() - started).as_nanos() as u64);
         }
     }
     cases.sort_by(|one, other| one.name.cmp(&other.name));
@@ -64,19 +60,13 @@ fn main() {
 }
 
 fn zab(batch: u64) -> Box<dyn FnMut()> {
-    let mut trio = zabs::Trio::new();
+    let mut trio = zab::Trio::start();
     let payload = Bytes::from(vec![7; 100]);
     Box::new(move || (0..WRITES / batch).for_each(|_| trio.commit(batch, &payload)))
 }
 
 fn peer(batch: u64, at_leader: bool) -> Box<dyn FnMut()> {
-    let mut trio = peers::Trio::new(at_leader);
+    let mut trio = peer::Trio::new(at_leader);
     let data = Bytes::from(vec![7; 100]);
     Box::new(move || (0..WRITES / batch).for_each(|_| trio.commit(batch, &data)))
-}
-
-/// Returns the processor time of this thread, in nanoseconds.
-fn cpu_nanos() -> u64 {
-    let time = clock_gettime(ClockId::ThreadCPUTime);
-    time.tv_sec as u64 * 1_000_000_000 + time.tv_nsec as u64
 }
