@@ -61,7 +61,9 @@ fn elect(mut elections: Vec<Election>, up: usize) -> (Duration, usize) {
                 election.handle_notification(now, from, notification);
             }
         }
-        elections.iter_mut().for_each(|election| election.handle_timeout(now));
+        for election in &mut elections {
+            election.handle_timeout(now);
+        }
     }
     (now.since(Time::ZERO), sent)
 }

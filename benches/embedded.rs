@@ -150,7 +150,8 @@ impl Process {
 
 /// Starts a server and prints its role. Then runs a round for each line of input, and prints its figures, one in a line.
 fn serve(dir: &Path, number: u64, own_thread: bool, peers: &[String]) -> Result<()> {
-    let (runtime, path) = (Runtime::new()?, format!("/{number}"));
+    let runtime = Runtime::new()?;
+    let path = format!("/{number}");
     let builder =
         Server::builder(dir.join(format!("{own_thread}-{number}"))).members(number, (1..).zip(peers));
     let server = runtime.block_on(builder.own_thread(own_thread).start())?;
@@ -197,7 +198,9 @@ fn serve(dir: &Path, number: u64, own_thread: bool, peers: &[String]) -> Result<
 }
 
 async fn round(client: Client, path: String, write: bool, in_flight: usize) -> Result<f64> {
-    let (client, path, started) = (&client, path.as_str(), Instant::now());
+    let client = &client;
+    let path = path.as_str();
+    let started = Instant::now();
     let calls = stream::repeat(()).take_while(|()| ready(started.elapsed() < ROUND)).map(|()| async move {
         if write { client.set(path, DATA).await.map(drop) } else { client.get(path).await.map(drop) }
     });
@@ -217,7 +220,9 @@ struct Reads {
 /// only if the reader is preempted until the answer is there. So the count of direct reads can be a little too high, above all on
 /// a thread outside the runtime.
 async fn read_locally(client: Client, path: String) -> Result<Reads> {
-    let (mut all, mut direct, started) = (0_u32, 0_u32, Instant::now());
+    let mut all = 0_u32;
+    let mut direct = 0_u32;
+    let started = Instant::now();
     while started.elapsed() < ROUND {
         let mut read = pin!(client.get(path.as_str()).local().into_future());
         if let Poll::Ready(answer) = poll!(read.as_mut()) {

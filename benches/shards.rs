@@ -53,14 +53,15 @@ struct Member {
 
 impl Member {
     fn start(client: Client, path: &str, count: u32, number: usize, board: &Arc<Mutex<Board>>) -> Self {
-        let (shards, board) = (Shards::new(&client, path, count).expect("valid settings"), Arc::clone(board));
+        let shards = Shards::new(&client, path, count).expect("valid settings");
+        let board = Arc::clone(board);
         let work = move |shard: Shard| {
             let working = Working(Arc::clone(&board), shard.number());
             let mut board = board.lock();
             assert_eq!(board.owners.insert(shard.number(), number), None, "a shard has two owners");
             if let Some(released) = board.released.remove(&shard.number()) {
-                (board.longest_gap, board.moves) =
-                    (board.longest_gap.max(released.elapsed()), board.moves + 1);
+                board.longest_gap = board.longest_gap.max(released.elapsed());
+                board.moves += 1;
             }
             pending().map(move |()| drop(working))
         };
@@ -86,7 +87,9 @@ async fn balanced(board: &Mutex<Board>, count: u32, members: usize) {
     let is_balanced = || {
         let mut counts = BTreeMap::new();
         let board = board.lock();
-        board.owners.values().for_each(|member| *counts.entry(member).or_insert(0) += 1);
+        for member in board.owners.values() {
+            *counts.entry(member).or_insert(0) += 1;
+        }
         let spread = counts.values().max().zip(counts.values().min()).map(|(most, least)| most - least);
         board.owners.len() == count as usize && counts.len() == members && spread <= Some(1)
     };
@@ -129,9 +132,11 @@ async fn rolling_restart(dir: &Path, addresses: &[String], mut servers: Vec<Serv
 }
 
 async fn rebalance(servers: &[Server]) {
-    let (board, mut members) = (Arc::<Mutex<Board>>::default(), Vec::new());
+    let board = Arc::<Mutex<Board>>::default();
+    let mut members = Vec::new();
     for wanted in [MEMBERS / 2, MEMBERS, MEMBERS + 1, MEMBERS] {
-        let (began, moves) = (Instant::now(), board.lock().moves);
+        let began = Instant::now();
+        let moves = board.lock().moves;
         while members.len() < wanted {
             let client = servers[members.len() % 3].client().expect("valid options");
             members.push(Member::start(client, "/many", SHARDS, members.len(), &board));

@@ -34,7 +34,9 @@ fn main() {
     let mut servers: BTreeMap<_, _> =
         ids().map(|id| (id, Server::start(id, MemoryStorage::new(), now))).collect();
     settle(&mut servers, &mut now);
-    let (mut snapshots, mut at_voter, mut at_starter) = (0, 0, 0);
+    let mut snapshots = 0;
+    let mut at_voter = 0;
+    let mut at_starter = 0;
     for starter in ids() {
         let disk = servers.remove(&starter).expect("the server runs").disk;
         servers.insert(starter, Server::start(starter, disk, now));
@@ -55,7 +57,9 @@ fn main() {
 
 /// Runs the servers for five seconds, and counts only the costs of that time.
 fn settle(servers: &mut BTreeMap<ServerId, Server>, now: &mut Now) {
-    servers.values_mut().for_each(|server| server.costs = Costs::default());
+    for server in servers.values_mut() {
+        server.costs = Costs::default();
+    }
     let mut inputs = VecDeque::new();
     for _ in 0..500 {
         now.time += Duration::from_millis(10);

@@ -44,7 +44,8 @@ impl SingleServer {
 
     fn write(&mut self, write: &Write) {
         self.zxid += 1;
-        let (zxid, time) = (Zxid::from_u64(self.zxid), WallTime::from_millis(1));
+        let zxid = Zxid::from_u64(self.zxid);
+        let time = WallTime::from_millis(1);
         let txn = self
             .tree
             .prepare(&mut self.outstanding, &self.caller, zxid, time, write)
@@ -57,7 +58,8 @@ impl SingleServer {
 
     fn apply(&mut self, txn: &Txn) {
         self.zxid += 1;
-        let (zxid, time) = (Zxid::from_u64(self.zxid), WallTime::from_millis(1));
+        let zxid = Zxid::from_u64(self.zxid);
+        let time = WallTime::from_millis(1);
         self.tree
             .apply(zxid, self.caller.session, time, txn, &mut Vec::new())
             .expect("the transaction applies");

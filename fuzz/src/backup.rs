@@ -18,7 +18,8 @@ const MAGIC_LEN: usize = 8;
 /// Returns whether the server has served.
 pub(crate) fn check(input: &[u8]) -> bool {
     let scratch = Scratch::new();
-    let (file, data) = (scratch.write("backup", &input::frames(input)), scratch.path("data"));
+    let file = scratch.write("backup", &input::frames(input));
+    let data = scratch.path("data");
     let founding = FoundingOptions::default().session_max(std::time::Duration::ZERO);
     restore_with(file, directory(&data), &options(), &founding).is_ok() && serve_directory(&data).is_ok()
 }

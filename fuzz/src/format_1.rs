@@ -106,7 +106,8 @@ fn control(fields: &[u8]) -> Vec<u8> {
 
 fn snapshot(zxid: u64, content: &[u8]) -> Vec<u8> {
     let seed = crc32c(&identity(zxid));
-    let (mut file, mut chain) = (sealed(0, &[b"QRTSNP\0\x01", &identity(zxid)]), seed);
+    let mut file = sealed(0, &[b"QRTSNP\0\x01", &identity(zxid)]);
+    let mut chain = seed;
     for (block, number) in content.chunks(64 << 10).zip(0_u64..) {
         file.extend(sealed(crc32c_append(seed, &number.to_be_bytes()), &[block]));
         chain = crc32c_append(chain, &checksum_of(&file).to_be_bytes());
@@ -118,7 +119,8 @@ fn snapshot(zxid: u64, content: &[u8]) -> Vec<u8> {
 
 /// Returns the segments of a log that begins after the zxid `tip`.
 fn segments(mut tip: u64, pieces: &[&[u8]]) -> Vec<Vec<u8>> {
-    let (mut files, mut chain) = (Vec::new(), 0_u32);
+    let mut files = Vec::new();
+    let mut chain = 0_u32;
     for (entries, number) in pieces.split(|piece| split_zxid(piece).is_none()).zip(1..=8) {
         let kind = if number == 1 { 2_u32 } else { 1 }.to_be_bytes();
         let mut file =
@@ -128,7 +130,8 @@ fn segments(mut tip: u64, pieces: &[&[u8]]) -> Vec<Vec<u8>> {
             let seed = crc32c_append(crc32c(&identity(number)), &(file.len() as u64).to_be_bytes());
             let fields = [payload.len() as u32, chain, BLOCK_LEN as u32].map(u32::to_be_bytes).concat();
             file.extend(sealed(seed, &[b"qRec", &fields, &zxid.to_be_bytes(), &1_u32.to_be_bytes()]));
-            (tip, chain) = (zxid, crc32c_append(checksum_of(&file), payload));
+            tip = zxid;
+            chain = crc32c_append(checksum_of(&file), payload);
             file.extend_from_slice(payload);
             file.resize(file.len().next_multiple_of(8), 0);
             file.extend([chain.to_be_bytes(), *b"end!"].concat());
@@ -179,7 +182,8 @@ fn read_all(dir: &Path, prefix: &str) -> Vec<Vec<u8>> {
 
 /// Returns the zxid and the payload of each record of an intact segment.
 fn entries_of(segment: &[u8]) -> Vec<Vec<u8>> {
-    let (mut rest, mut entries) = (&segment[BLOCK_LEN..], Vec::new());
+    let mut rest = &segment[BLOCK_LEN..];
+    let mut entries = Vec::new();
     while let Some([a, b, c, d, ..]) = rest.strip_prefix(b"qRec") {
         let len = u32::from_be_bytes([*a, *b, *c, *d]) as usize;
         entries.push([&rest[16..24], &rest[HEAD_LEN..][..len]].concat());

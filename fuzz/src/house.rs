@@ -75,7 +75,8 @@ pub(crate) fn log_file(input: &[u8]) {
     let scratch = Scratch::new();
     let dir = scratch.path("data");
     let mut options = FileStorageOptions::new(ClusterId::new(1), ServerId::new(1), IfEmpty::Refuse);
-    (options.recovery, options.preallocate) = (RecoveryPolicy::Resynchronise, 512);
+    options.recovery = RecoveryPolicy::Resynchronise;
+    options.preallocate = 512;
     options.reserve = 0;
     FileStorage::format(&dir, &options).expect("the directory is new");
     let recover = || {
@@ -95,7 +96,9 @@ pub(crate) fn log_file(input: &[u8]) {
     let file = dir.join("log-0000000000000001");
     let mut bytes = fs::read(&file).expect("the log can be read");
     let at = usize::from(u16::from_be_bytes([*high, *low])) % bytes.len();
-    bytes.iter_mut().skip(at).zip(damage).for_each(|(byte, damaged)| *byte = *damaged);
+    for (byte, damaged) in bytes.iter_mut().skip(at).zip(damage) {
+        *byte = *damaged;
+    }
     fs::write(&file, bytes).expect("the log can be written");
     if let Ok((_storage, found)) = recover() {
         assert!(found.log.iter().zip(1..).all(|(kept, counter)| *kept == entry(counter)), "{found:?}");

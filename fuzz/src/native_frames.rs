@@ -55,7 +55,8 @@ pub(crate) async fn converse(node: &Node, stream: &[u8]) -> Vec<u8> {
             sleep(Duration::from_millis(millis)).await;
         }
     };
-    let (service, mut sent) = (RemoteClients::new(node), Vec::new());
+    let service = RemoteClients::new(node);
+    let mut sent = Vec::new();
     let identities = vec![Identity::new("ip", "127.0.0.1")];
     tokio::select! {
         biased;

@@ -66,7 +66,8 @@ impl Host {
                 }
                 ConnectionEvent::Request { tag, request } => {
                     let result = Ok(answer(&request));
-                    let (client, zxid) = (ClientId::new(1), Zxid::from_u64(tag));
+                    let client = ClientId::new(1);
+                    let zxid = Zxid::from_u64(tag);
                     self.deliver(Delivery::Reply(Reply { client, tag, zxid, result }));
                     if request == Request::CloseSession {
                         self.deliver(Delivery::Closed(CloseReason::ClosedByClient));

@@ -28,7 +28,8 @@ pub(crate) fn groups() -> Vec<Vec<Request>> {
     let acl =
         Acl::new([AclEntry { permissions: Permissions::ALL, identity: digest_identity("user:secret") }]);
     let members = "server.1=a:1:2;3\nserver.2=b:1:2:observer".parse().expect("the lines are valid");
-    let (mode, since) = (WatchMode::PersistentRecursive, Zxid::ZERO);
+    let mode = WatchMode::PersistentRecursive;
+    let since = Zxid::ZERO;
     let paths = || vec![path("/a"), path("/b")];
     let groups = [
         vec![

@@ -31,10 +31,12 @@ impl Target {
     ///
     /// If the check fails, or has taken too much time or memory.
     pub fn run(&self, input: &[u8]) {
-        let (began, before) = (processor_time(), HEAP.current_usage());
+        let began = processor_time();
+        let before = HEAP.current_usage();
         HEAP.reset_peak_usage();
         (self.check)(input);
-        let (time, memory) = (processor_time() - began, HEAP.peak_usage().saturating_sub(before));
+        let time = processor_time() - began;
+        let memory = HEAP.peak_usage().saturating_sub(before);
         let len = input.len();
         assert!(time <= MAX_TIME, "{time:?} for an input of {len} bytes");
         assert!(memory <= self.base_memory + MEMORY_PER_BYTE * len, "{memory} bytes for an input of {len}");

@@ -56,7 +56,8 @@ fn write_files(scratch: &Scratch, input: &[u8]) {
         ([pieces[0], &checksum, pieces[1]].concat(), log_of(transactions), first)
     };
     // The snapshot is named so that the log continues it.
-    let (first, suffix) = (first.unwrap_or(1), if mode == RAW_GZIP { ".gz" } else { "" });
+    let first = first.unwrap_or(1);
+    let suffix = if mode == RAW_GZIP { ".gz" } else { "" };
     scratch.write(&format!("snapshot.{:x}{suffix}", first.saturating_sub(1)), &snapshot);
     scratch.write(&format!("log.{first:x}"), &log);
 }
@@ -64,7 +65,8 @@ fn write_files(scratch: &Scratch, input: &[u8]) {
 fn log_of(transactions: &[&[u8]]) -> Vec<u8> {
     let mut log = LOG_HEADER.to_vec();
     for bytes in transactions {
-        let (checksum, len) = (u64::from(adler32_slice(bytes)), bytes.len() as u32);
+        let checksum = u64::from(adler32_slice(bytes));
+        let len = bytes.len() as u32;
         log.extend([&checksum.to_be_bytes()[..], &len.to_be_bytes(), bytes, b"B"].concat());
     }
     log
@@ -83,7 +85,8 @@ pub(crate) fn seeds() -> Vec<Vec<u8>> {
     ] {
         let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("../crates/zookeeper/fixtures").join(version);
         let read = |name| fs::read(dir.join("zookeeper/version-2").join(name)).expect("the fixture exists");
-        let (first, logs) = (read("snapshot.0"), logs.map(read));
+        let first = read("snapshot.0");
+        let logs = logs.map(read);
         let transactions: Vec<_> = logs.iter().flat_map(|log| transactions_of(log)).collect();
         // The import ignores changes of missing nodes, so any part of the log fits the empty snapshot.
         for part in transactions.chunks(12) {
@@ -111,7 +114,8 @@ fn without_checksum(snapshot: &[u8]) -> [&[u8]; 2] {
 }
 
 fn transactions_of(log: &[u8]) -> Vec<&[u8]> {
-    let (mut rest, mut transactions) = (&log[LOG_HEADER.len()..], Vec::new());
+    let mut rest = &log[LOG_HEADER.len()..];
+    let mut transactions = Vec::new();
     while let Some(([.., a, b, c, d], later)) = rest.split_first_chunk::<PREFIX_LEN>()
         && let len @ 1.. = u32::from_be_bytes([*a, *b, *c, *d]) as usize
     {

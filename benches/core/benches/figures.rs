@@ -54,7 +54,8 @@ fn main() {
     for Case { name, nanos, .. } in &mut cases {
         nanos.sort_unstable();
         let per_write = |nanos: u64| nanos as f64 / WRITES as f64;
-        let (least, quartile) = (per_write(nanos[0]), per_write(nanos[nanos.len() / 4]));
+        let least = per_write(nanos[0]);
+        let quartile = per_write(nanos[nanos.len() / 4]);
         println!("{name:36} least {least:7.0} ns, quartile {quartile:7.0} ns: {:.2} M/s", 1e3 / quartile);
     }
 }
@@ -62,11 +63,19 @@ fn main() {
 fn zab(batch: u64) -> Box<dyn FnMut()> {
     let mut trio = zab::Trio::start();
     let payload = Bytes::from(vec![7; 100]);
-    Box::new(move || (0..WRITES / batch).for_each(|_| trio.commit(batch, &payload)))
+    Box::new(move || {
+        for _ in 0..WRITES / batch {
+            trio.commit(batch, &payload);
+        }
+    })
 }
 
 fn peer(batch: u64, at_leader: bool) -> Box<dyn FnMut()> {
     let mut trio = peer::Trio::new(at_leader);
     let data = Bytes::from(vec![7; 100]);
-    Box::new(move || (0..WRITES / batch).for_each(|_| trio.commit(batch, &data)))
+    Box::new(move || {
+        for _ in 0..WRITES / batch {
+            trio.commit(batch, &data);
+        }
+    })
 }

@@ -44,15 +44,19 @@ fn main() {
         while !server.snapshot.is_empty() && server.saved.is_none() {
             server.turn();
         }
-        (server.snapshot, server.saved) = (Vec::new(), None);
-        let (mut before, mut during) = (Pauses::default(), Pauses::default());
+        server.snapshot = Vec::new();
+        server.saved = None;
+        let mut before = Pauses::default();
+        let mut during = Pauses::default();
         let mut node = 0;
         let started = cpu_time();
         while server.saved.is_none() {
-            let (turn, had_chunk) = (cpu_time(), server.chunk.is_some());
+            let turn = cpu_time();
+            let had_chunk = server.chunk.is_some();
             for _ in 0..WRITES {
                 node = (node + 7_919) % nodes;
-                let (path, data) = (path_of(node).into(), Some(data.clone()));
+                let path = path_of(node).into();
+                let data = Some(data.clone());
                 server.request(Write::SetData { path, data, expected: ExpectedVersion::Any });
             }
             server.turn();
@@ -141,7 +145,9 @@ impl Server {
     }
 
     fn create(&mut self, path: String, data: &Bytes) {
-        let (path, data, acl) = (path.into(), Some(data.clone()), Acl::open());
+        let path = path.into();
+        let data = Some(data.clone());
+        let acl = Acl::open();
         self.request(Write::Create { path, data, acl, mode: CreateMode::PERSISTENT });
         if self.unanswered >= 500 {
             self.answer_all();
@@ -184,7 +190,8 @@ impl Server {
                 }
                 Output::Store(StorageTask::SaveSnapshot(chunk)) => {
                     if chunk.offset == 0 {
-                        (self.snapshot, self.saved) = (Vec::new(), None);
+                        self.snapshot = Vec::new();
+                        self.saved = None;
                     }
                     self.chunk = Some((chunk.zxid, chunk.offset));
                     self.snapshot.push(chunk);

@@ -31,7 +31,9 @@ fn main() {
     }
     // The first `Bench` is shadowed, not dropped, so that the second cannot reuse its memory.
     let mut bench = Bench::new();
-    (0..FAN_OUT).for_each(|_| bench.add_node());
+    for _ in 0..FAN_OUT {
+        bench.add_node();
+    }
     for sessions in [100, 100_000 / divisor] {
         bench.grow("sessions", bench.clients.len() as u64, sessions, Bench::add_session);
     }
@@ -62,7 +64,9 @@ impl Bench {
         let before = resident();
         self.server.is_timed = true;
         self.server.take_largest();
-        (from..to).for_each(|_| add(self));
+        for _ in from..to {
+            add(self);
+        }
         let Some(each) = resident().saturating_sub(before).checked_div(to.saturating_sub(from)) else {
             return;
         };

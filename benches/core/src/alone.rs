@@ -66,18 +66,17 @@ impl SingleServer {
         let mut config = PeerConfig::new(ClusterId::new(1), id, Ensemble::majority([id]), [7; 32]);
         config.limits = limits;
         let peer = peer_without_records(config, recovered, now).expect("the configuration is valid");
-        let (finished, answers, largest) = (VecDeque::new(), BTreeMap::new(), Step::default());
         let mut server = Self {
             peer,
             now,
             disk,
-            finished,
-            answers,
+            finished: VecDeque::new(),
+            answers: BTreeMap::new(),
             closed: BTreeSet::new(),
             last_client: 0,
             last_connected: None,
             tag: 0,
-            largest,
+            largest: Step::default(),
             is_timed: true,
         };
         server.step(Peer::handle_timeout);
@@ -146,7 +145,8 @@ impl SingleServer {
     pub fn write_at_once(&mut self, client: ClientId, writes: Vec<Write>) -> Result<Answer, Refusal> {
         for write in writes {
             self.tag += 1;
-            let (tag, request) = (self.tag, Request::Write { write, number: None });
+            let tag = self.tag;
+            let request = Request::Write { write, number: None };
             self.step(|peer, now| {
                 peer.handle_input(now, Input::Request(ClientRequest { client, tag, request }))
             });
@@ -182,10 +182,11 @@ impl SingleServer {
 
     /// Runs and measures one step: a call, and the outputs that follow from it.
     fn step(&mut self, call: impl FnOnce(&mut Peer, Now)) {
-        let (work, started) = (self.peer.work_done(), self.is_timed.then(cpu_time));
+        let work = self.peer.work_done();
+        let started = self.is_timed.then(cpu_time);
         call(&mut self.peer, self.now);
         let outputs: Vec<Output> = std::iter::from_fn(|| self.peer.poll_output()).collect();
-        let time = started.map_or(Duration::ZERO, |started| cpu_time() - started);
+        let time = started.map_or_default(|started| cpu_time() - started);
         let step = Step { work: self.peer.work_done() - work, time };
         self.largest.work = self.largest.work.max(step.work);
         self.largest.time = self.largest.time.max(step.time);
@@ -193,7 +194,9 @@ impl SingleServer {
             match output {
                 Output::Store(StorageTask::Write { id, batch }) => {
                     if let Some(disk) = &mut self.disk {
-                        batch.ops.into_iter().for_each(|op| persist(disk, op));
+                        for op in batch.ops {
+                            persist(disk, op);
+                        }
                     }
                     self.finished.push_back(Input::Stored(StorageDone::Written(id)));
                 }

@@ -17,7 +17,8 @@ use crate::alone::{SingleServer, Step};
 pub fn all(nodes: usize, limits: Limits, mut report: impl FnMut(&'static str, Step)) {
     // Each node of a recursive delete costs nine steps at a depth of two, and each listed ephemeral costs four.
     let work = limits.request_work as usize;
-    let (largest_subtree, most_listed) = (work / 9 - 1, work / 4);
+    let largest_subtree = work / 9 - 1;
+    let most_listed = work / 4;
     assert!(nodes > most_listed, "some requests have to exceed the limit");
     let mut server = SingleServer::new(limits);
     let client = server.connect();
@@ -171,7 +172,9 @@ fn many_watchers(
         server.take_largest();
         let sets = (0..3_000).map(|n| set(&format!("/flat/{n:07}")));
         server.write(writer, Write::Multi(sets.collect())).expect("the request is accepted");
-        watchers.into_iter().for_each(|watcher| server.disconnect(watcher));
+        for watcher in watchers {
+            server.disconnect(watcher);
+        }
         server.advance(Duration::from_millis(100));
         report(server, what);
     }

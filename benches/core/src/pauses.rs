@@ -38,5 +38,5 @@ pub fn cpu_time() -> Duration {
 /// Returns the size of the resident set in bytes, or 0 if there is no `/proc`.
 pub fn resident() -> u64 {
     let pages = std::fs::read_to_string("/proc/self/statm").ok();
-    pages.and_then(|text| text.split(' ').nth(1)?.parse::<u64>().ok()).map_or(0, |pages| pages * 4096)
+    pages.and_then(|text| text.split(' ').nth(1)?.parse::<u64>().ok()).map_or_default(|pages| pages * 4096)
 }

@@ -61,14 +61,16 @@ impl Trio {
             peer_without_records(config, recovered, now).expect("the configuration is valid")
         };
         let peers = ids.map(peer).into();
-        let io = ids.into_iter().filter(|_| is_whole).map(Io::new).collect();
+        let io = if is_whole { ids.map(Io::new).into() } else { Vec::new() };
         let mut trio =
             Self { peers, io, now, answered: 0, connected: false, tag: 0, at: if at_leader { 2 } else { 0 } };
         for _ in 0..1_000 {
             trio.run();
             trio.now.time += std::time::Duration::from_millis(10);
             let now = trio.now;
-            trio.peers.iter_mut().for_each(|peer| peer.handle_timeout(now));
+            for peer in &mut trio.peers {
+                peer.handle_timeout(now);
+            }
         }
         let request = SessionRequest {
             resume: None,
@@ -80,8 +82,12 @@ impl Trio {
         trio.peers[trio.at].handle_input(now, Input::Connect(CLIENT, request));
         trio.run();
         assert!(trio.connected);
-        let (path, data, acl) = ("/node".into(), None, Acl::open());
-        trio.request(Write::Create { path, data, acl, mode: CreateMode::PERSISTENT });
+        trio.request(Write::Create {
+            path: "/node".into(),
+            data: None,
+            acl: Acl::open(),
+            mode: CreateMode::PERSISTENT,
+        });
         trio.run();
         assert_eq!(trio.answered, 1);
         trio
@@ -93,7 +99,8 @@ impl Trio {
 
     /// Returns the request id for the next write.
     pub fn next_number(&self) -> Option<NumberedRequest> {
-        let (id, acknowledged_below) = (RequestId::new(self.tag + 1), RequestId::new(self.answered + 1));
+        let id = RequestId::new(self.tag + 1);
+        let acknowledged_below = RequestId::new(self.answered + 1);
         (!self.io.is_empty()).then_some(NumberedRequest { id, acknowledged_below })
     }
 
@@ -135,7 +142,8 @@ impl Trio {
                             self.peers[to].handle_input(self.now, Input::Message { from, message });
                         }
                         Output::Store(StorageTask::SaveSnapshot(chunk)) => {
-                            let (zxid, offset) = (chunk.zxid, chunk.offset);
+                            let zxid = chunk.zxid;
+                            let offset = chunk.offset;
                             self.peers[at].handle_input(
                                 self.now,
                                 Input::Stored(StorageDone::SnapshotSaved { zxid, offset, is_saved: true }),

@@ -75,9 +75,12 @@ impl Comparison<'_> {
     }
 
     async fn measure(&mut self, workload: &Workload) -> Result<()> {
-        let (options, systems) = (self.options, self.ensembles.len());
+        let options = self.options;
+        let systems = self.ensembles.len();
         let mut figures = vec![Vec::new(); systems];
-        let (mut syncs, mut round_trips, mut bandwidths) = (Vec::new(), Vec::new(), Vec::new());
+        let mut syncs = Vec::new();
+        let mut round_trips = Vec::new();
+        let mut bandwidths = Vec::new();
         for round in 0..options.rounds {
             for index in order_in(round, systems) {
                 figures[index].push(self.turn(workload, index, round).await?);
@@ -92,14 +95,16 @@ impl Comparison<'_> {
         let mut row = Row::new(workload.title, workload.unit(), figures);
         match (workload.pattern, self.rate) {
             (Pattern::OneWrite, _) => {
-                let (sync, round_trip) = (median(syncs), median(round_trips));
+                let sync = median(syncs);
+                let round_trip = median(round_trips);
                 // A write takes one round trip between client and leader, and one between leader and followers.
                 let trips = if options.voters > 1 { 2.0 } else { 1.0 };
                 let parts = format!("sync {sync:.3} ms + {trips} × round trip {round_trip:.3} ms");
                 row.limit = Some((sync + trips * round_trip, parts));
             }
             (Pattern::LargeSets, _) => {
-                let (bandwidth, logs) = (median(bandwidths), options.members());
+                let bandwidth = median(bandwidths);
+                let logs = options.members();
                 let parts = format!("disk bandwidth {:.0} MB/s for {logs} × 1 KiB", bandwidth / 1e6);
                 row.limit = Some((bandwidth / (logs * LARGE_VALUES.value_size) as f64, parts));
             }
@@ -115,7 +120,9 @@ impl Comparison<'_> {
 
     /// Runs one turn, and prints the result, the processor usage of the load generator, and the steal time.
     async fn turn(&mut self, workload: &Workload, index: usize, round: usize) -> Result<f64> {
-        let (ensemble, started, used) = (&mut self.ensembles[index], Instant::now(), processor_time()?);
+        let ensemble = &mut self.ensembles[index];
+        let started = Instant::now();
+        let used = processor_time()?;
         let stolen = machine::steal_time()?;
         let result = workload.turn(ensemble, self.options, round, self.rate).await;
         let figure = result.with_context(|| ensemble.describe_failure())?;

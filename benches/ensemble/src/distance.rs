@@ -38,7 +38,8 @@ impl Relays {
 
     /// Starts a relay, and returns its port.
     async fn relay_to(&mut self, target: u16) -> Result<u16> {
-        let (listener, delay) = (TcpListener::bind((HOST, 0)).await?, self.delay.clone());
+        let listener = TcpListener::bind((HOST, 0)).await?;
+        let delay = self.delay.clone();
         let port = listener.local_addr()?.port();
         self.listeners.spawn_local(async move {
             while let Ok((stream, _)) = listener.accept().await {
@@ -51,9 +52,11 @@ impl Relays {
 
 async fn relay(near: TcpStream, target: u16, delay: Rc<Cell<Duration>>) -> Result<()> {
     let far = TcpStream::connect((HOST, target)).await?;
-    near.set_nodelay(true).and_then(|()| far.set_nodelay(true))?;
-    let (near, far) = (near.into_split(), far.into_split());
-    tokio::try_join!(copy(near.0, far.1, &delay), copy(far.0, near.1, &delay)).map(drop)
+    near.set_nodelay(true)?;
+    far.set_nodelay(true)?;
+    let (from_near, to_near) = near.into_split();
+    let (from_far, to_far) = far.into_split();
+    tokio::try_join!(copy(from_near, to_far, &delay), copy(from_far, to_near, &delay)).map(drop)
 }
 
 /// Copies one direction. The protocols limit how much is in flight.

@@ -44,7 +44,9 @@ impl KeySet {
         /// Multiplying by a large prime spreads the popular keys over all parents.
         const PRIME: u64 = 2_654_435_761;
         let zeta = |count: usize| (1..=count).map(|rank| (rank as f64).powf(-THETA)).sum::<f64>();
-        let (count, zeta_two, zeta_all) = (self.count as f64, zeta(2), zeta(self.count));
+        let count = self.count as f64;
+        let zeta_two = zeta(2);
+        let zeta_all = zeta(self.count);
         let eta = (1.0 - (2.0 / count).powf(1.0 - THETA)) / (1.0 - zeta_two / zeta_all);
         mix(percent_gets, seed, move |rng| {
             let uniform = rng.f64();

@@ -55,7 +55,8 @@ async fn measure(ensemble: &mut Ensemble, options: &Options) -> Result<Vec<Figur
     let (rate, stall) = tokio::try_join!(create, write)?;
     drop(keep_syncing);
     let bare_sync = bare_sync.await??;
-    let (resident, peak) = (ensemble.memory("VmRSS")?, ensemble.memory("VmHWM")?);
+    let resident = ensemble.memory("VmRSS")?;
+    let peak = ensemble.memory("VmHWM")?;
 
     let ready = ensemble.restart().await?;
     let mut last = Vec::new();

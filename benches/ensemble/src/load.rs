@@ -105,9 +105,11 @@ async fn closed_loop(
 ) -> Result<usize> {
     let mut tasks = JoinSet::new();
     for mut connection in connections {
-        let (mut requests, window) = (requests.clone(), window.clone());
+        let mut requests = requests.clone();
+        let window = window.clone();
         tasks.spawn_local(async move {
-            let (mut replies, mut answered) = (0, Vec::new());
+            let mut replies = 0;
+            let mut answered = Vec::new();
             loop {
                 let now = Instant::now();
                 if window.as_ref().is_none_or(|window| window.contains(&now)) {
@@ -134,7 +136,9 @@ pub async fn one_at_a_time(
     duration: Duration,
 ) -> Result<Vec<f64>> {
     let mut connection = ensemble.connect_to_leader().await?;
-    let (window, mut answered, mut latencies) = (window(duration), Vec::new(), Vec::new());
+    let window = window(duration);
+    let mut answered = Vec::new();
+    let mut latencies = Vec::new();
     while (Instant::now() < window.end || latencies.is_empty())
         && requests.queue(&mut connection, Instant::now())
     {
@@ -156,13 +160,17 @@ pub async fn open_loop(
     rate: f64,
 ) -> Result<Vec<f64>> {
     let connections = ensemble.connect(options.clients).await?;
-    let (Range { start, end }, in_flight) = (window(options.turn), options.in_flight);
-    let (mut tasks, mut senders) = (JoinSet::new(), Vec::new());
+    let Range { start, end } = window(options.turn);
+    let in_flight = options.in_flight;
+    let mut tasks = JoinSet::new();
+    let mut senders = Vec::new();
     for mut connection in connections {
-        let (mut requests, (sender, mut due_times)) = (requests.clone(), unbounded_channel());
+        let mut requests = requests.clone();
+        let (sender, mut due_times) = unbounded_channel();
         senders.push(sender);
         tasks.spawn_local(async move {
-            let (mut answered, mut latencies) = (Vec::new(), Vec::new());
+            let mut answered = Vec::new();
+            let mut latencies = Vec::new();
             loop {
                 let pending = connection.in_flight();
                 tokio::select! {

@@ -38,7 +38,9 @@ pub fn sync_latency(threads: usize, duration: Duration) -> Result<f64> {
 /// was due until it ended. Measuring from the due time also captures pauses of the whole machine.
 pub fn longest_sync(stop: &Receiver<()>) -> Result<Duration> {
     const PAUSE: Duration = Duration::from_millis(5);
-    let (file, block, mut longest) = (tempfile()?, random_bytes(4_096), Duration::ZERO);
+    let file = tempfile()?;
+    let block = random_bytes(4_096);
+    let mut longest = Duration::ZERO;
     let mut due = Instant::now() + PAUSE;
     while stop.recv_timeout(PAUSE) == Err(RecvTimeoutError::Timeout) {
         file.write_all_at(&block, 0)?;
@@ -99,7 +101,8 @@ fn repeat_in_parallel(
 
 /// Repeats `action` for `duration`. Returns the time of each call, in milliseconds.
 fn repeat(mut action: impl FnMut() -> io::Result<()>, duration: Duration) -> io::Result<Vec<f64>> {
-    let (end, mut latencies) = (Instant::now() + duration, Vec::new());
+    let end = Instant::now() + duration;
+    let mut latencies = Vec::new();
     while Instant::now() < end {
         let started = Instant::now();
         action()?;

@@ -26,7 +26,8 @@ const LETTER_WIDTH: usize = 7;
 
 /// Returns the lines below the chart.
 pub fn caption(options: &Options) -> Result<String> {
-    let (servers, cores) = (options.members(), std::thread::available_parallelism()?);
+    let servers = options.members();
+    let cores = std::thread::available_parallelism()?;
     let Options { clients, in_flight, .. } = options;
     let ratio = match options.systems.as_slice() {
         [first, _, ..] => format!("\nIn brackets: the ratio to {}.", first.name()),
@@ -55,10 +56,12 @@ pub fn draw(report: &Report, caption: &str) -> Option<String> {
     let panel_height = (report.systems.len() + 1) * LINE_HEIGHT + 16;
     let mut body = String::new();
     for (index, row) in rows.iter().enumerate() {
-        let (x, y) = (index % COLUMNS * panel_width, index / COLUMNS * panel_height);
+        let x = index % COLUMNS * panel_width;
+        let y = index / COLUMNS * panel_height;
         body += &format!("<g transform='translate({x} {y})'>\n{}</g>\n", panel(row, &report.systems));
     }
-    let (width, mut height) = (COLUMNS * panel_width, rows.len().div_ceil(COLUMNS) * panel_height);
+    let width = COLUMNS * panel_width;
+    let mut height = rows.len().div_ceil(COLUMNS) * panel_height;
     for line in caption.lines() {
         body += &format!("<g font-size='12'>\n{}</g>\n", text(0, height + 12, line));
         height += LINE_HEIGHT;
@@ -77,8 +80,10 @@ fn panel(row: &Row, systems: &[String]) -> String {
     let start = bar_start(systems);
     let best = row.medians.iter().copied().fold(1.0, f64::max);
     for (system, (name, &median)) in systems.iter().zip(&row.medians).enumerate() {
-        let (top, length) = ((system + 1) * LINE_HEIGHT + 4, (BAR_LENGTH * median / best).ceil() as usize);
-        let (mut label, mut style) = (row.unit.format(median), String::new());
+        let top = (system + 1) * LINE_HEIGHT + 4;
+        let length = (BAR_LENGTH * median / best).ceil() as usize;
+        let mut label = row.unit.format(median);
+        let mut style = String::new();
         if system > 0 && system == systems.len() - 1 {
             label += &format!(" ({:.1} ×)", row.ratio(system));
             style = format!(" fill='{BLUE}' font-weight='bold'");

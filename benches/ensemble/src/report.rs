@@ -69,7 +69,8 @@ pub struct Report {
 impl Report {
     pub fn new(options: &Options) -> Result<Self> {
         let Options { voters, observers, clients, in_flight, rounds, .. } = options;
-        let (cores, keys) = (std::thread::available_parallelism()?, with_commas(options.keys as f64));
+        let cores = std::thread::available_parallelism()?;
+        let keys = with_commas(options.keys as f64);
         let mut settings = format!(
             "Voters: {voters}. Observers: {observers}. Cores for all: {cores}. \
              In flight: {clients} × {in_flight}. Rounds: {rounds}."

@@ -32,7 +32,8 @@ pub async fn measure(
         timeout(TIMEOUT, watcher.watch(watched)).await??;
     }
     let mut writer = ensemble.connect_to_leader().await?;
-    let (started, done) = (Instant::now(), Cell::new(false));
+    let started = Instant::now();
+    let done = Cell::new(false);
     let write = async {
         let mut longest = writer.call(Operation::Set, watched, &[]).await?;
         while !done.get() {

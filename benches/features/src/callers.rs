@@ -66,11 +66,14 @@ impl Caller {
 
     /// Returns the number of calls.
     pub async fn run(mut self) -> Result<u64> {
-        let (client, holders, Load { feature, path, callers, size, .. }) =
-            (&self.client.clone(), &*Arc::clone(&self.holders), self.load.clone());
-        let (own, shared, number) =
-            (&format!("{path}/own-{}", self.number), &format!("{path}/shared"), self.number);
-        let (size, data) = (size as usize, "x".repeat(size as usize));
+        let client = &self.client.clone();
+        let holders = &*Arc::clone(&self.holders);
+        let Load { feature, path, callers, size, .. } = self.load.clone();
+        let own = &format!("{path}/own-{}", self.number);
+        let shared = &format!("{path}/shared");
+        let number = self.number;
+        let size = size as usize;
+        let data = "x".repeat(size);
         client.put(own, &data).await?;
         macro_rules! repeat {
             ($call:expr) => {
@@ -105,7 +108,8 @@ impl Caller {
             }),
             Feature::Children => repeat!(ensure!(client.children(shared).await?.names.len() == size)),
             Feature::Entries => repeat!({
-                let (mut after, mut count) = (Some(Box::default()), 0);
+                let mut after = Some(Box::default());
+                let mut count = 0;
                 while let Some(name) = after {
                     let page = client.entries(shared).after(name).await?;
                     count += page.entries.len();

@@ -81,7 +81,8 @@ fn loads(options: &Options, usual: &Load) -> Vec<Load> {
 async fn measure(contenders: &mut Contenders, systems: &[System], rounds: u16, load: Load) -> Result<Row> {
     let mut rates = vec![Vec::new(); systems.len()];
     for index in order(rounds, systems.len()) {
-        let (system, title) = (systems[index], title(&load));
+        let system = systems[index];
+        let title = title(&load);
         let rate = contenders
             .turn(system, &load)
             .await
@@ -153,7 +154,8 @@ fn print_rates(rows: &mut [Row]) {
 fn print_growth(rows: &[Row]) {
     print_head("less than half as fast as the smaller load", ["client", "share of its rate"]);
     for (large, small) in rows.iter().flat_map(|large| rows.iter().map(move |small| (large, small))) {
-        let (one, other) = (&large.load, &small.load);
+        let one = &large.load;
+        let other = &small.load;
         let is_alike = one.feature == other.feature && (one.clients == CLIENTS) == (other.clients == CLIENTS);
         let has_grown = if one.size == other.size {
             u32::from(one.callers) == 10 * u32::from(other.callers)

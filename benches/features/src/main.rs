@@ -18,7 +18,8 @@ use tokio::runtime::Runtime;
 use options::{Options, Part};
 
 fn main() -> Result<()> {
-    let (options, runtime) = (Options::parse(), Runtime::new()?);
+    let options = Options::parse();
+    let runtime = Runtime::new()?;
     if options.serve {
         return worker::serve(&runtime);
     }

@@ -101,8 +101,8 @@ async fn measure(options: &Options, nodes: u32) -> Result<Vec<f64>> {
 }
 
 async fn execute(options: &Options, servers: &ConfiguredServers, line: &str) -> Result<()> {
-    let (mut command, dump) =
-        (tokio::process::Command::new(&options.program), servers.dir.path().join("dump"));
+    let mut command = tokio::process::Command::new(&options.program);
+    let dump = servers.dir.path().join("dump");
     for word in line.split(' ') {
         match word {
             "CONFIG" => command.arg(&servers.config),
@@ -122,7 +122,8 @@ async fn execute(options: &Options, servers: &ConfiguredServers, line: &str) -> 
 }
 
 async fn get(address: &str, path: &str) -> Result<()> {
-    let (mut stream, mut response) = (TcpStream::connect(address).await?, String::new());
+    let mut stream = TcpStream::connect(address).await?;
+    let mut response = String::new();
     stream
         .write_all(format!("GET {path} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n").as_bytes())
         .await?;

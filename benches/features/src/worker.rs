@@ -80,9 +80,11 @@ impl Servers {
 
 impl Armed {
     async fn new(servers: &Servers, load: Load) -> Result<Self> {
-        let (deadline, holders, (arming, mut armed)) =
-            (watch::Sender::new(None), Arc::default(), mpsc::channel(1));
-        let (mut callers, mut clients) = (JoinSet::new(), Vec::new());
+        let deadline = watch::Sender::new(None);
+        let holders = Arc::default();
+        let (arming, mut armed) = mpsc::channel(1);
+        let mut callers = JoinSet::new();
+        let mut clients = Vec::new();
         for index in (load.part..load.clients.min(load.callers)).step_by(load.parts.into()) {
             let client = servers.client(index).await?;
             let caller = |number| {
@@ -100,9 +102,17 @@ impl Armed {
             };
             let runs = (index..load.callers).step_by(load.clients.into()).map(caller);
             match load.tasks {
-                Tasks::Tokio => runs.for_each(|run| drop(callers.spawn(run))),
+                Tasks::Tokio => {
+                    for run in runs {
+                        callers.spawn(run);
+                    }
+                }
                 // The tasks of tokio only await the results.
-                Tasks::Smol => runs.for_each(|run| drop(callers.spawn(smol::spawn(run)))),
+                Tasks::Smol => {
+                    for run in runs {
+                        callers.spawn(smol::spawn(run));
+                    }
+                }
                 Tasks::One => {
                     let runs: FuturesUnordered<_> = runs.collect();
                     callers.spawn(runs.try_fold(0, async |sum, calls| Ok(sum + calls)));

@@ -34,8 +34,13 @@ pub struct ZooKeeperConnection {
 
 impl ZooKeeperConnection {
     pub async fn open(stream: TcpStream) -> Result<Self> {
-        let (input, output) = Default::default();
-        let mut connection = Self { stream, input, output, last_xid: 0, pending: VecDeque::new() };
+        let mut connection = Self {
+            stream,
+            input: BytesMut::new(),
+            output: BytesMut::new(),
+            last_xid: 0,
+            pending: VecDeque::new(),
+        };
         put_frame(&mut connection.output, |out| {
             out.put_i32(0); // protocol version
             out.put_i64(0); // last zxid seen
@@ -46,7 +51,9 @@ impl ZooKeeperConnection {
         });
         connection.wait_for_frame().await?;
         let mut reply = connection.input.split();
-        let (_length, _version, timeout) = (reply.try_get_i32()?, reply.try_get_i32()?, reply.try_get_i32()?);
+        let _length = reply.try_get_i32()?;
+        let _version = reply.try_get_i32()?;
+        let timeout = reply.try_get_i32()?;
         ensure!(timeout > 0, "the server refused the session");
         Ok(connection)
     }
@@ -82,7 +89,9 @@ impl ZooKeeperConnection {
         self.wait_for_frame().await?;
         while let Some(mut reply) = first_frame(&self.input) {
             let length = reply.len();
-            let (xid, _zxid, code) = (reply.try_get_i32()?, reply.try_get_i64()?, reply.try_get_i32()?);
+            let xid = reply.try_get_i32()?;
+            let _zxid = reply.try_get_i64()?;
+            let code = reply.try_get_i32()?;
             let (expected, due) = self.pending.pop_front().context("a reply has no request")?;
             ensure!(xid == expected, "received reply {xid} instead of {expected}");
             ensure!(code == 0, "a request failed with ZooKeeper's error code {code}");
@@ -105,7 +114,8 @@ impl ZooKeeperConnection {
     pub async fn receive_event(&mut self) -> Result<()> {
         self.wait_for_frame().await?;
         let mut event = self.input.split();
-        let (_length, xid) = (event.try_get_i32()?, event.try_get_i32()?);
+        let _length = event.try_get_i32()?;
+        let xid = event.try_get_i32()?;
         ensure!(xid == EVENT_XID, "received reply {xid} instead of an event");
         Ok(())
     }

@@ -148,7 +148,8 @@ impl Library for TaskTrio {
     }
 
     fn commit_all(&mut self, writes: u64, in_flight: u64, payload: &Bytes) -> Result<()> {
-        let (first, turns) = (self.trio.leader().map.writes, writes / in_flight);
+        let first = self.trio.leader().map.writes;
+        let turns = writes / in_flight;
         let (sender, mut requests) = mpsc::channel(in_flight as usize);
         self.runtime.block_on(async {
             let puts = |task| Put::series(first + task * turns, turns, payload.clone());

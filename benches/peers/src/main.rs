@@ -86,7 +86,8 @@ impl<const WHOLE: bool> Library for TreeTrio<WHOLE> {
 }
 
 fn round<T: Library>(batch: u64) -> Result<f64> {
-    let (mut trio, payload) = (T::start()?, Bytes::from(vec![7; 100]));
+    let mut trio = T::start()?;
+    let payload = Bytes::from(vec![7; 100]);
     trio.commit_all(WARM_UP, batch, &payload)?;
     let started = cpu_time();
     measured(&mut trio, batch, &payload)?;

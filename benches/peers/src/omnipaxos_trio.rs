@@ -54,7 +54,9 @@ impl Library for OmniPaxosTrio {
                 .push(OmniPaxosConfig { cluster_config, server_config }.build(MemoryStorage::default())?);
         }
         for _ in 0..100 {
-            trio.servers.iter_mut().for_each(OmniPaxos::tick);
+            for server in &mut trio.servers {
+                server.tick();
+            }
             trio.run();
         }
         let Some((leader, true)) = trio.servers[0].get_current_leader() else {

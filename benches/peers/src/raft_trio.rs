@@ -46,7 +46,8 @@ impl RaftTrio {
 
 impl Library for RaftTrio {
     fn start() -> Result<Self> {
-        let (mut trio, logger) = (Self::default(), slog::Logger::root(slog::Discard, slog::o!()));
+        let mut trio = Self::default();
+        let logger = slog::Logger::root(slog::Discard, slog::o!());
         for id in 1..=3 {
             let config = Config { id, max_size_per_msg: 1 << 20, batch_append: true, ..Default::default() };
             let storage = MemStorage::new_with_conf_state((vec![1, 2, 3], vec![]));

@@ -18,7 +18,8 @@ const DATA: &[u8] = &[7; 100];
 pub fn lookup() -> Result<f64> {
     let mut server = SingleServer::new(Limits::default());
     server.is_timed = false;
-    let (client, data) = (server.connect(), Some(Bytes::from_static(DATA)));
+    let client = server.connect();
+    let data = Some(Bytes::from_static(DATA));
     let create = Write::Create { path: "/node".into(), data, acl: Acl::open(), mode: CreateMode::PERSISTENT };
     server.write(client, create).map_err(|refusal| anyhow!("{refusal:?}"))?;
     let started = Instant::now();

@@ -54,7 +54,8 @@ impl PostgresServer {
         let dir = TempDir::with_prefix("queue-bench-")?;
         let password = initialise(&programs, dir.path())?;
         let ports = Ports::reserve()?;
-        let (port, log) = (ports.get(1).to_string(), dir.path().join("log"));
+        let port = ports.get(1).to_string();
+        let log = dir.path().join("log");
         let mut command = unprivileged(&programs.join("postgres"), dir.path());
         // An empty directory for Unix sockets disables them.
         command.args(["-D", "data", "-h", HOST, "-p", &port, "-k", ""]).stderr(File::create(&log)?);

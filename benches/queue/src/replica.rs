@@ -48,11 +48,14 @@ fn answer_all(runtime: &Runtime, requests: Requests, queue: impl WorkQueue) -> R
 
 async fn run(queue: &Arc<impl WorkQueue>, load: Load) -> Result<Outcome> {
     let workload = Arc::new(Workload::start(load));
-    let (mut handlers, mut producers) = (JoinSet::new(), JoinSet::new());
+    let mut handlers = JoinSet::new();
+    let mut producers = JoinSet::new();
     for index in 0..usize::from(load.handlers) {
-        let (shared, work) = (Arc::clone(queue), Arc::clone(&workload));
+        let shared = Arc::clone(queue);
+        let work = Arc::clone(&workload);
         handlers.spawn(async move { shared.consume(index, work).await });
-        let (shared, work) = (Arc::clone(queue), Arc::clone(&workload));
+        let shared = Arc::clone(queue);
+        let work = Arc::clone(&workload);
         producers.spawn(async move { work.produce(|| shared.put(index)).await });
     }
     let processor_time = workload.finish().await?;

@@ -39,13 +39,14 @@ async fn with_small_state(options: &Options) -> Result<()> {
     report::print_rates("writes per second", &rows);
 
     let quorate = ensembles.iter().position(|ensemble| ensemble.system == System::Quorate);
-    if let Some(index) = quorate.filter(|_| has_protocols) {
+    if has_protocols && let Some(index) = quorate {
         ensembles[index].prepare(&Request::CreateNodes).await?;
         let contenders = [
             ("ZooKeeper's protocol".to_owned(), index, Writers::Connections),
             ("embedded clients".to_owned(), index, Writers::AllServers),
         ];
-        let (title, sets) = ("30 × 64 in flight", Writes { call: Call::Set, ..puts(options, TASKS, 64) });
+        let title = "30 × 64 in flight";
+        let sets = Writes { call: Call::Set, ..puts(options, TASKS, 64) };
         let series = take_turns(options, title, &mut ensembles, &contenders, sets).await?;
         report::print_rates("sets per second", &[(title, series)]);
     }
@@ -75,7 +76,8 @@ async fn take_turns(
 async fn with_large_state(options: &Options) -> Result<()> {
     let systems = [System::Hiqlite, System::Quorate, System::SecondCopy, System::NoSnapshots];
     let mut ensembles = start(options, &systems).await?;
-    let (writes, mut series) = (puts(options, 1, 256), Vec::new());
+    let writes = puts(options, 1, 256);
+    let mut series = Vec::new();
     for ensemble in &mut ensembles {
         eprintln!("{}: filling the state, and warming up", ensemble.system);
         ensemble.prepare(&Request::Fill { megabytes: options.megabytes }).await?;
@@ -88,7 +90,8 @@ async fn with_large_state(options: &Options) -> Result<()> {
     // A longer turn tends to have a longer longest write. So a turn without snapshots has as many writes as the last one with them.
     let mut last_writes = 0;
     for index in order(options.rounds, ensembles.len()) {
-        let (system, ensemble) = (ensembles[index].system, &mut ensembles[index]);
+        let system = ensembles[index].system;
+        let ensemble = &mut ensembles[index];
         let then = if system == System::NoSnapshots { End::Writes(last_writes) } else { End::Snapshot };
         let measured = ensemble.turn(Writers::Leader, Writes { then, ..writes }).await?;
         let Measured { outcome, saving_servers, .. } = measured;

@@ -14,7 +14,8 @@ use crate::messages::{Outcome, VALUE_LEN, Writes, paths};
 pub async fn write(members: &[Member], writes: Writes) -> Result<Outcome> {
     let ports = members.iter().flat_map(|member| vec![member.client_port; writes.tasks]);
     let mut connections = try_join_all(ports.map(open)).await?;
-    let (paths, started) = (paths(), Instant::now());
+    let paths = paths();
+    let started = Instant::now();
     let busy = connections.iter_mut().map(|connection| keep_busy(connection, &paths, writes, started));
     let outcomes = try_join_all(busy).await?;
     try_join_all(connections.into_iter().map(ZooKeeperConnection::close)).await?;
@@ -33,7 +34,8 @@ async fn keep_busy(
     writes: Writes,
     started: Instant,
 ) -> Result<Outcome> {
-    let (mut outcome, mut answered) = (Outcome::default(), Vec::new());
+    let mut outcome = Outcome::default();
+    let mut answered = Vec::new();
     loop {
         let now = Instant::now();
         let time = now - started;

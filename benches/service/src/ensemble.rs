@@ -78,8 +78,10 @@ impl Ensemble {
     /// Runs a turn, and waits until the servers have finished all work that follows from it.
     pub async fn turn(&mut self, writers: Writers, writes: Writes) -> Result<Measured> {
         let turn = async {
-            let (leader, request) = (self.leader().await?, Request::Write(writes));
-            let (before, own_time) = (self.statuses().await?, processor_time()?);
+            let leader = self.leader().await?;
+            let request = Request::Write(writes);
+            let before = self.statuses().await?;
+            let own_time = processor_time()?;
             let outcome = match writers {
                 Writers::Leader => self.servers[leader].ask(&request).await?,
                 Writers::AllServers => {

@@ -64,7 +64,7 @@ impl HiqliteServer {
         Ok(Status {
             leads: metrics.current_leader == Some(metrics.id),
             epoch: metrics.current_term,
-            snapshot: metrics.snapshot.map_or(0, |last| last.index),
+            snapshot: metrics.snapshot.map_or_default(|last| last.index),
             processor_time: processor_time()?,
         })
     }

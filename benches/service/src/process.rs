@@ -73,8 +73,13 @@ struct Turn {
 }
 
 async fn run_turn(server: &Arc<Server>, writes: Writes) -> Result<Outcome> {
-    let (server, answered, has_ended) = (Arc::clone(server), AtomicU64::new(0), AtomicBool::new(false));
-    let turn = Arc::new(Turn { server, writes, started: Instant::now(), answered, has_ended });
+    let turn = Arc::new(Turn {
+        server: Arc::clone(server),
+        writes,
+        started: Instant::now(),
+        answered: AtomicU64::new(0),
+        has_ended: AtomicBool::new(false),
+    });
     // A service makes its calls from tasks. Calls from the main thread would each cost an extra wake-up.
     let tasks = (0..writes.tasks).map(|task| tokio::spawn(Arc::clone(&turn).run_task(task)));
     let outcomes = try_join_all(tasks.map(|task| async { task.await? }));
@@ -89,12 +94,14 @@ impl Turn {
     }
 
     async fn write_one_by_one(&self, task: usize) -> Result<Outcome> {
-        let (mut outcome, mut sent) = (Outcome::default(), Instant::now());
+        let mut outcome = Outcome::default();
+        let mut sent = Instant::now();
         while !self.has_ended.load(Ordering::Relaxed) {
             let retries = self.server.write(self.writes.call, task, fastrand::u64(..KEYS)).await?;
             let now = Instant::now();
             let one = Outcome { writes: 1, time: now - self.started, longest_write: now - sent, retries };
-            (outcome, sent) = (outcome.merge(one), now);
+            outcome = outcome.merge(one);
+            sent = now;
             self.answered.fetch_add(1, Ordering::Relaxed);
         }
         Ok(outcome)

@@ -77,7 +77,8 @@ impl QuorateServer {
         let server = builder.start().await?;
 
         let snapshots = Arc::new(AtomicU64::new(0));
-        let (mut events, saved) = (server.node().events(), Arc::clone(&snapshots));
+        let mut events = server.node().events();
+        let saved = Arc::clone(&snapshots);
         tokio::spawn(async move {
             while let Some(event) = events.next().await {
                 if matches!(event, PeerEvent::SnapshotSaved { .. }) {

@@ -66,7 +66,9 @@ pub fn print_rates(unit: &str, rows: &[(&str, Vec<Series>)]) {
         print_row(title, cells);
     }
     for (title, row) in rows {
-        row.iter().for_each(|series| series.print_disturbances(title));
+        for series in row {
+            series.print_disturbances(title);
+        }
     }
 }
 
@@ -97,7 +99,9 @@ pub fn print_large(title: &str, systems: &[System], all: &[Series]) {
             format!("{:.0} %", 100.0 * (1.0 - without.ratio(series, micros_per_write)))
         });
     }
-    all.iter().for_each(|series| series.print_disturbances(title));
+    for series in all {
+        series.print_disturbances(title);
+    }
 }
 
 fn rate(turn: &Measured) -> f64 {

@@ -34,7 +34,8 @@ fn main() -> Result<(), Box<dyn Error>> {
     bytes[..8].copy_from_slice(&seed.to_le_bytes());
     let mut rng = SeededRng::new(bytes);
     let seeds = (target.seeds)();
-    let (start, end) = (Instant::now(), Duration::from_secs_f64(minutes * 60.0));
+    let start = Instant::now();
+    let end = Duration::from_secs_f64(minutes * 60.0);
     let mut cases = 0_u64;
     while start.elapsed() < end {
         let case = damaged(&mut rng, &seeds);

@@ -52,12 +52,14 @@ impl<const TASKS: bool> Library for OpenRaftTrio<TASKS> {
             snapshot_policy: SnapshotPolicy::Never,
             ..Default::default()
         };
-        let (config, network) = (Arc::new(config.validate()?), Network::default());
+        let config = Arc::new(config.validate()?);
+        let network = Network::default();
         let runtime = Builder::new_current_thread().enable_time().build()?;
         let servers = runtime.block_on(async {
             let mut servers = Vec::new();
             for id in 1..=3 {
-                let (log, state) = (MemoryLog::default(), StateMachine::default());
+                let log = MemoryLog::default();
+                let state = StateMachine::default();
                 let server = Server::new(id, config.clone(), network.clone(), log, state).await?;
                 network.add(id, server.clone());
                 servers.push(server);
@@ -74,7 +76,8 @@ impl<const TASKS: bool> Library for OpenRaftTrio<TASKS> {
     }
 
     fn commit_all(&mut self, writes: u64, in_flight: u64, payload: &Bytes) -> Result<()> {
-        let (leader, turns) = (&self.servers[0], writes / in_flight);
+        let leader = &self.servers[0];
+        let turns = writes / in_flight;
         let mut next_puts = |count| {
             let puts = Put::series(self.sent, count, payload.clone());
             self.sent += count;

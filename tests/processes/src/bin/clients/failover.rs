@@ -118,8 +118,11 @@ struct Worker {
 impl Worker {
     /// Starts a worker that creates one node after the other, and counts them in its counter node.
     fn start(name: String, store: impl Store) -> Self {
-        let (ledger, stopping) = (Arc::<Mutex<Ledger>>::default(), Arc::<AtomicBool>::default());
-        let (kept, stop, own) = (ledger.clone(), stopping.clone(), name.clone());
+        let ledger = Arc::<Mutex<Ledger>>::default();
+        let stopping = Arc::<AtomicBool>::default();
+        let kept = ledger.clone();
+        let stop = stopping.clone();
+        let own = name.clone();
         let running = tokio::spawn(async move {
             let create = |path, mode| Write::Create { path, mode };
             let counter = format!("/counters/{own}");
@@ -313,7 +316,9 @@ async fn check_running(workers: &mut [Worker]) -> Outcome {
 /// Stops the workers. Checks that each server has exactly the acknowledged writes, and that none was executed
 /// twice.
 async fn accounts(ensemble: &Ensemble, workers: Vec<Worker>) -> Outcome {
-    let (mut names, mut counters, mut lost) = (BTreeSet::new(), Vec::new(), 0);
+    let mut names = BTreeSet::new();
+    let mut counters = Vec::new();
+    let mut lost = 0;
     for worker in &workers {
         worker.stopping.store(true, Ordering::SeqCst);
     }

@@ -44,7 +44,8 @@ async fn main() -> ExitCode {
 }
 
 fn arguments() -> Outcome<(PathBuf, u32)> {
-    let (mut program, mut kills) = (PathBuf::from("target/debug/quorate"), 2);
+    let mut program = PathBuf::from("target/debug/quorate");
+    let mut kills = 2;
     let mut arguments = std::env::args().skip(1);
     while let Some(name) = arguments.next() {
         let value = arguments.next().ok_or_else(|| format!("{name} needs a value"))?;

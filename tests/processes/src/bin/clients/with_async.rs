@@ -133,7 +133,8 @@ pub async fn versions(ensemble: &Ensemble) -> Outcome {
 }
 
 pub async fn acls(ensemble: &Ensemble) -> Outcome {
-    let (ann, bob) = (connect(&ensemble.host(0)).await?, connect(&ensemble.host(0)).await?);
+    let ann = connect(&ensemble.host(0)).await?;
+    let bob = connect(&ensemble.host(0)).await?;
     ann.ensure_path("/async/acl").await?;
     ann.add_auth("digest", b"ann:secret".to_vec()).await?;
     let path = "/async/acl/own";
@@ -171,7 +172,8 @@ pub async fn watches(ensemble: &Ensemble) -> Outcome {
     let one = connect(&ensemble.host(0)).await?;
     one.ensure_path("/async/watched").await?;
     until("another server has the node", async || Ok(other.exists("/async/watched", false).await?)).await?;
-    let (parent, path) = ("/async/watched", "/async/watched/a");
+    let parent = "/async/watched";
+    let path = "/async/watched/a";
 
     let (created, callback) = watcher();
     hold!(other.exists_w(path, callback).await?.is_none(), "the node exists before it is created");
@@ -230,7 +232,8 @@ pub async fn impatient(ensemble: &Ensemble) -> Outcome {
         let data = |number: usize| vec![b'x'; 1 + number * 1500];
         let mut asked = JoinSet::new();
         for number in 0..8 {
-            let (client, path) = (client.clone(), format!("/async/impatient/{n}-{number}"));
+            let client = client.clone();
+            let path = format!("/async/impatient/{n}-{number}");
             asked.spawn(
                 async move { client.create(&path, data(number), open(), CreateMode::Persistent).await },
             );
@@ -313,7 +316,8 @@ async fn exclusion(clients: &[Arc<ZooKeeper>]) -> Outcome {
     let inside = Arc::new(AtomicU32::new(0));
     let mut running = Vec::new();
     for client in clients {
-        let (client, inside) = (client.clone(), inside.clone());
+        let client = client.clone();
+        let inside = inside.clone();
         running.push(tokio::spawn(async move {
             for _ in 0..4 {
                 let guard = lock(client.clone(), "/async/recipes/lock".into()).await?;

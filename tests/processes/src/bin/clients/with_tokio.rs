@@ -23,7 +23,8 @@ fn open() -> &'static [Acl] {
 }
 
 pub async fn everything(ensemble: &Ensemble) -> Outcome {
-    let (one, other) = (connect(&ensemble.host(1)).await?, connect(&ensemble.host(2)).await?);
+    let one = connect(&ensemble.host(1)).await?;
+    let other = connect(&ensemble.host(2)).await?;
     let persistent = CreateMode::Persistent;
     same!(one.create("/tokio", &b""[..], open(), persistent).await?, Ok("/tokio".to_owned()), "the path");
     nodes(&one).await?;

@@ -69,7 +69,9 @@ impl Ensemble {
     /// Starts the servers that are down. Fails if one has stopped by itself, unless `may_stop` accepts its id and its last words.
     pub fn restart(&mut self, may_stop: impl Fn(u64, &str) -> bool) -> Outcome {
         for server in &mut self.servers {
-            if let Some(words) = server.take_last_words()?.filter(|words| !may_stop(server.id, words)) {
+            if let Some(words) = server.take_last_words()?
+                && !may_stop(server.id, &words)
+            {
                 return Err(format!("server {} has stopped by itself with {words}", server.id).into());
             }
             server.start(&self.program)?;

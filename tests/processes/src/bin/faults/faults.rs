@@ -33,7 +33,8 @@ impl<'a> Faults<'a> {
 
     /// Injects and heals the faults. Returns when the ensemble is healthy, and all kinds of clients make progress.
     pub fn run(mut self, step: &Step) -> Outcome {
-        let (began, epoch) = (now(), self.ensemble.epoch);
+        let began = now();
+        let epoch = self.ensemble.epoch;
         for (fault, pause) in &step.faults {
             self.inject(*fault)?;
             sleep(*pause);
@@ -56,7 +57,8 @@ impl<'a> Faults<'a> {
             | Fault::FullDisk { target, .. }
             | Fault::Members(_, target) => target,
         };
-        let (ids, leader) = (self.ensemble.ids(target), self.ensemble.leader);
+        let ids = self.ensemble.ids(target);
+        let leader = self.ensemble.leader;
         self.clients.history().note(&format!("{fault:?}: servers {ids:?}; {leader} leads"));
         let machines: Vec<_> = self.ensemble.select(&ids).map(|server| server.machine).collect();
         let others: Vec<_> = Machine::ALL.into_iter().filter(|it| !machines.contains(it)).collect();

@@ -86,7 +86,8 @@ impl History {
 
     /// Returns the numbers of successful reads, writes and holds that began after `start`.
     pub fn successes_since(&self, start: Duration, protocol: Protocol) -> [usize; 3] {
-        let (mut reads, mut writes) = (0, 0);
+        let mut reads = 0;
+        let mut writes = 0;
         for operation in
             self.operations.iter().filter(|it| it.caller.protocol == protocol && it.called >= start)
         {

@@ -27,12 +27,13 @@ impl MemberChange {
             (_, members) if members == Machine::ALL.len() => Change::Remove,
             _ => change,
         };
-        let leaving = ensemble.ids(target).first().copied().filter(|_| change != Change::Join);
+        let leaving = if change == Change::Join { None } else { ensemble.ids(target).first().copied() };
         let mut arguments = vec![format!("{change:?}").to_lowercase()];
         arguments.extend(leaving.map(|id| id.to_string()));
         if change != Change::Remove {
             let id = ensemble.install()?;
-            let (lines, program) = (member_lines(ensemble, leaving), ensemble.program.clone());
+            let lines = member_lines(ensemble, leaving);
+            let program = ensemble.program.clone();
             for server in ensemble.select(&[id]) {
                 server.configure(&lines)?;
                 server.start(&program)?;

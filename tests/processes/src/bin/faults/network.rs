@@ -42,7 +42,8 @@ pub fn create() -> Outcome {
     execute("ip address add 192.0.2.100/24 dev switch")?;
     execute("ip link set switch up")?;
     for machine in Machine::ALL {
-        let (name, address) = (machine.name(), machine.address());
+        let name = machine.name();
+        let address = machine.address();
         execute(&format!("ip netns add {name}"))?;
         execute(&format!("ip link add name {name} type veth peer name eth0 netns {name}"))?;
         execute(&format!("ip link set {name} master switch up"))?;
@@ -58,7 +59,8 @@ pub fn create() -> Outcome {
 pub fn drop_packets(from: &[Machine], to: &[Machine], percent: u8) -> Outcome {
     let set = |machines: &[Machine]| machines.iter().map(|it| it.address()).collect::<Vec<_>>().join(",");
     let share = if percent < 100 { format!("numgen random mod 100 < {percent}") } else { String::new() };
-    let (from, to) = (set(from), set(to));
+    let from = set(from);
+    let to = set(to);
     execute(&format!(
         "nft add rule bridge faults partitions ip saddr {{ {from} }} ip daddr {{ {to} }} {share} drop"
     ))

@@ -19,7 +19,9 @@ pub struct Options {
 
 impl Options {
     pub fn parse(mut arguments: impl Iterator<Item = String>) -> Outcome<Self> {
-        let (mut program, mut seconds, mut seed) = (None, 60, fastrand::u32(..));
+        let mut program = None;
+        let mut seconds = 60;
+        let mut seed = fastrand::u32(..);
         let mut keep = PathBuf::from("target/failed-runs");
         while let Some(name) = arguments.next() {
             let value = arguments.next().ok_or(USAGE)?;

@@ -74,7 +74,8 @@ impl Run {
     }
 
     fn round(&mut self, rng: &mut Rng, deadline: Duration) -> Outcome {
-        let (start, first) = (now(), self.registers.end);
+        let start = now();
+        let first = self.registers.end;
         self.registers.end += REGISTERS_PER_ROUND;
         self.clients.start(first..self.registers.end)?;
         for step in schedule::round(rng) {

@@ -58,7 +58,8 @@ pub async fn kinds(ensemble: &Ensemble) -> Outcome {
 }
 
 pub async fn versions(ensemble: &Ensemble) -> Outcome {
-    let (one, other) = (connect(&ensemble.host(0)).await?, connect(&ensemble.host(1)).await?);
+    let one = connect(&ensemble.host(0)).await?;
+    let other = connect(&ensemble.host(1)).await?;
     one.mkdir("/client/data", &persistent()).await?;
     let (created, _) = one.create("/client/data/a", b"first", &persistent()).await?;
     same!(one.get_data("/client/data/a").await?, (b"first".to_vec(), created), "data and Stat");
@@ -180,7 +181,8 @@ pub async fn transactions(ensemble: &Ensemble) -> Outcome {
 }
 
 pub async fn acls(ensemble: &Ensemble) -> Outcome {
-    let (ann, bob) = (connect(&ensemble.host(1)).await?, connect(&ensemble.host(2)).await?);
+    let ann = connect(&ensemble.host(1)).await?;
+    let bob = connect(&ensemble.host(2)).await?;
     ann.mkdir("/client/acl", &persistent()).await?;
     ann.auth("digest", b"ann:secret").await?;
     let users = ann.list_auth_users().await?;

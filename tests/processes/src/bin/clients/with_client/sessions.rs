@@ -79,7 +79,8 @@ async fn exclusion(ensemble: &Ensemble) -> Outcome {
     let inside = Arc::new(AtomicU32::new(0));
     let mut running = Vec::new();
     for n in 0..CONTENDERS {
-        let (client, inside) = (connect(&ensemble.host(n % SERVERS)).await?, inside.clone());
+        let client = connect(&ensemble.host(n % SERVERS)).await?;
+        let inside = inside.clone();
         running.push(tokio::spawn(async move {
             for _ in 0..ROUNDS {
                 let prefix = LockPrefix::new_curator("/client/recipes/lock", "lock-")?;
@@ -109,7 +110,9 @@ async fn election(ensemble: &Ensemble, setup: &Client) -> Outcome {
     let prefix = || LockPrefix::new_shared("/client/recipes/election/n-");
     let (sender, mut leaders) = mpsc::unbounded_channel();
     for n in 0..SERVERS {
-        let (client, prefix, sender) = (connect(&ensemble.hosts(n)).await?, prefix()?, sender.clone());
+        let client = connect(&ensemble.hosts(n)).await?;
+        let prefix = prefix()?;
+        let sender = sender.clone();
         tokio::spawn(async move {
             let leads = client.lock(prefix, b"", Acls::anyone_all()).await.map(|lock| lock.into_owned());
             // The message contains the client, so that the session continues until the receiver drops the

@@ -5,7 +5,8 @@ use crate::ensemble::Ensemble;
 use crate::outcome::{Outcome, same, within};
 
 pub async fn one_shot(ensemble: &Ensemble) -> Outcome {
-    let (one, other) = (connect(&ensemble.host(0)).await?, connect(&ensemble.host(2)).await?);
+    let one = connect(&ensemble.host(0)).await?;
+    let other = connect(&ensemble.host(2)).await?;
     one.mkdir("/client/watched", &node()).await?;
     other.sync("/").await?;
 
@@ -42,7 +43,8 @@ pub async fn one_shot(ensemble: &Ensemble) -> Outcome {
 }
 
 pub async fn persistent(ensemble: &Ensemble) -> Outcome {
-    let (one, other) = (connect(&ensemble.host(1)).await?, connect(&ensemble.host(0)).await?);
+    let one = connect(&ensemble.host(1)).await?;
+    let other = connect(&ensemble.host(0)).await?;
     one.mkdir("/client/lasting/deep", &node()).await?;
     other.sync("/").await?;
     let mut node_watch = other.watch("/client/lasting", AddWatchMode::Persistent).await?;
@@ -93,7 +95,8 @@ pub async fn persistent(ensemble: &Ensemble) -> Outcome {
 
 /// Changes a node, a child and a grandchild. Returns the number of changes.
 async fn changes(client: &Client, path: &str) -> Outcome<usize> {
-    let (child, grandchild) = (format!("{path}/c"), format!("{path}/c/d"));
+    let child = format!("{path}/c");
+    let grandchild = format!("{path}/c/d");
     client.set_data(path, b"1", None).await?;
     client.create(&child, b"", &node()).await?;
     client.set_data(&child, b"1", None).await?;

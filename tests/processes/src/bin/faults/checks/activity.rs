@@ -29,7 +29,9 @@ impl Activity {
         self.rounds += 1;
         for (totals, protocol) in self.successes.iter_mut().zip(Protocol::ALL) {
             let counts = history.successes_since(start, protocol);
-            totals.iter_mut().zip(counts).for_each(|(total, count)| *total += count);
+            for (total, count) in totals.iter_mut().zip(counts) {
+                *total += count;
+            }
         }
         let actions = history.operations.iter().filter(|it| it.called >= start).map(|it| it.action);
         self.unknown_writes +=

@@ -90,8 +90,9 @@ impl Model for Register {
 /// fault.
 fn translate(operations: &[Operation], register: u32) -> Vec<porcupine_rs::Operation<Register>> {
     let operations = || operations.iter().filter(|operation| operation.register == register);
-    let (mut acknowledged, mut read_values, mut read_versions) =
-        (BTreeSet::new(), BTreeMap::new(), BTreeSet::new());
+    let mut acknowledged = BTreeSet::new();
+    let mut read_values = BTreeMap::new();
+    let mut read_versions = BTreeSet::new();
     for operation in operations() {
         match operation.action {
             Action::Write { result: WriteResult::Written(version), .. } => drop(acknowledged.insert(version)),
@@ -102,7 +103,7 @@ fn translate(operations: &[Operation], register: u32) -> Vec<porcupine_rs::Opera
             Action::Write { .. } => {}
         }
     }
-    let last = acknowledged.last().max(read_versions.last()).map_or(0, |last| *last);
+    let last = acknowledged.last().max(read_versions.last()).copied().unwrap_or_default();
     // No version is larger than the number of writes, unless the history is wrong.
     let versions = (1..=last).take(operations().count());
     let unexplained: Vec<_> = versions.filter(|version| !acknowledged.contains(version)).collect();

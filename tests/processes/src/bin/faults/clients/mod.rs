@@ -185,7 +185,8 @@ impl Client {
             self.record(register, now(), Action::Write { value, expected, result: WriteResult::Unknown });
         let result = session.write(register, value, expected).await;
         let operation = &mut self.history.lock().operations[index];
-        (operation.returned, operation.action) = (now(), Action::Write { value, expected, result });
+        operation.returned = now();
+        operation.action = Action::Write { value, expected, result };
     }
 
     /// Returns the index of the operation.

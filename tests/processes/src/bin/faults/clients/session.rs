@@ -59,7 +59,8 @@ impl Session {
     }
 
     pub async fn write(&self, register: u32, value: u64, expected: Option<i32>) -> WriteResult {
-        let (path, data) = (path_of(register), format!("{value:0VALUE_LEN$}"));
+        let path = path_of(register);
+        let data = format!("{value:0VALUE_LEN$}");
         match self {
             Self::Native(client) => {
                 let set = client.set(path, data);
