@@ -5,8 +5,8 @@ stage_interop() {
     need_programs
     has_python || { skip 'kazoo with three servers (needs python3 with pip and venv)'; return; }
     need_python
-    step "$python" tests/interop/kazoo_ensemble.py --program target/debug/quorate
-    step "$python" tests/interop/shared_lock.py --program target/debug/quorate --with-lock target/debug/examples/with_lock
+    step "$python" tests/system/test_kazoo.py --program target/debug/quorate
+    step "$python" tests/system/test_shared_lock.py --program target/debug/quorate --with-lock target/debug/examples/with_lock
     need_debian_program haproxy haproxy
     system_tests behind_haproxy
     system_tests elections
@@ -15,7 +15,7 @@ stage_interop() {
 # run_clients PROGRAM: runs other people's clients with the servers that this program starts.
 run_clients() {
     step cargo run --manifest-path tests/interop/rust-clients/Cargo.toml --target-dir target/rust-clients --locked -- --program "$1"
-    ! has_python || step env QUORATE="$PWD/$1" tests/interop/kazoo_suite.sh
+    ! has_python || step env QUORATE="$PWD/$1" tests/system/kazoo_suite.sh
 }
 
 # three ZooKeeper clients in Rust, with three servers whose leader is killed; kazoo's own tests; both again with two settings reversed
@@ -23,7 +23,7 @@ stage_clients() {
     need_programs
     has_python || skip "kazoo's own tests (need python3 with pip and venv)"
     run_clients target/debug/quorate
-    SETTINGS='keepClientsDuringElection=false answerBeforeLocalSync=true' run_clients tests/interop/with_settings.sh
+    SETTINGS='keepClientsDuringElection=false answerBeforeLocalSync=true' run_clients tests/system/with_settings.sh
 }
 
 # the same random requests to ZooKeeper and to the program; an import of its data; a mirror of a running ensemble; its `reconfig`
@@ -37,18 +37,18 @@ stage_zookeeper() {
     fi
     need_programs
     need_python
-    step env QUORATE="$PWD/target/debug/quorate" tests/interop/differential.sh
-    step "$python" tests/interop/import_zookeeper.py --program target/debug/quorate --nodes 20000
-    step "$python" tests/interop/mirror_zookeeper.py --program target/debug/quorate
-    step "$python" tests/interop/reconfig_clients.py --program target/debug/quorate
+    step env QUORATE="$PWD/target/debug/quorate" tests/system/differential.sh
+    step "$python" tests/system/test_import.py --program target/debug/quorate --nodes 20000
+    step "$python" tests/system/test_mirror.py --program target/debug/quorate
+    step "$python" tests/system/test_reconfig_clients.py --program target/debug/quorate
 }
 
 # changes of the members while clients write: by commands, and by edited files
 stage_members() {
     command -v python3 >/dev/null || { skip 'changes of the members (need python3)'; return; }
     need_programs
-    step python3 tests/interop/reconfigure.py --program target/debug/quorate
-    step python3 tests/interop/members.py --program target/debug/quorate
+    step python3 tests/system/test_members_by_commands.py --program target/debug/quorate
+    step python3 tests/system/test_members_by_files.py --program target/debug/quorate
 }
 
 # log-ins of ZooKeeper's Java client, with a real KDC; stores of OpenSSL and keytool
@@ -61,7 +61,7 @@ stage_security() {
     need_debian_program /usr/share/java/zookeeper.jar libzookeeper-java
     need_debian_program krb5kdc krb5-kdc
     need_debian_program kadmin.local krb5-admin-server
-    may_skip 'log-ins (need Java, its ZooKeeper client and a KDC)' "$python" tests/interop/security.py target/debug/quorate
+    may_skip 'log-ins (need Java, its ZooKeeper client and a KDC)' "$python" tests/system/test_logins.py target/debug/quorate
 }
 
 # the program beside ZooKeeper with the same settings; many forms of certificates; a reader that is cut off
@@ -75,10 +75,10 @@ stage_protections() {
     need_debian_program ip iproute2
     need_debian_program krb5kdc krb5-kdc
     need_debian_program kadmin.local krb5-admin-server
-    may_skip 'common installations (need Java, ZooKeeper and a KDC)' "$python" tests/interop/installations.py target/debug/quorate
-    may_skip 'the comparison with ZooKeeper (needs Java and ZooKeeper)' "$python" tests/interop/like_zookeeper.py target/debug/quorate
-    may_skip 'the forms of certificates (need Java and namespaces)' "$python" tests/interop/certificates.py target/debug/quorate
-    step "$python" tests/interop/cut_off_reader.py target/debug/quorate
+    may_skip 'common installations (need Java, ZooKeeper and a KDC)' "$python" tests/system/test_installations.py target/debug/quorate
+    may_skip 'the comparison with ZooKeeper (needs Java and ZooKeeper)' "$python" tests/system/test_protections.py target/debug/quorate
+    may_skip 'the forms of certificates (need Java and namespaces)' "$python" tests/system/test_certificate_forms.py target/debug/quorate
+    step "$python" tests/system/test_partitioned_reader.py target/debug/quorate
 }
 
 # one round of real faults, with a linearizability checker; replicas whose addresses change, and a rollout; remote workers behind HAProxy

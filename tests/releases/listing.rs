@@ -48,7 +48,7 @@ pub(crate) async fn assert_restored_nodes(client: &Client, fixture: &Path) {
     assert_eq!(found, lasting.into_iter().map(comparable).collect::<Vec<_>>(), "{}", fixture.display());
 }
 
-/// Returns a line for each node, as `tests/interop/write_fixtures.py` does.
+/// Returns a line for each node, as `tests/system/test_release_fixtures.py` does.
 async fn list_nodes(client: &Client) -> Vec<String> {
     client.add_auth("digest", "owner:secret").await.unwrap();
     client.sync().await.unwrap();

@@ -1,4 +1,4 @@
-//! Opens what the program of each release has stored. `tests/interop/write_fixtures.py` writes and describes the fixtures.
+//! Opens what the program of each release has stored. `tests/system/test_release_fixtures.py` writes and describes the fixtures.
 //! `tests/slow/replicas.rs` opens those of replicas with seeds.
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
 

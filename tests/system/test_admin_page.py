@@ -11,10 +11,10 @@ import pytest
 from harness.sandbox import kill, stop, until
 from harness.servers import Servers
 from harness.web import fetch
+from harness.wire import Session
 from kazoo.client import KazooClient
 from kazoo.security import make_digest_acl
 from playwright.sync_api import expect
-from wire import Session
 
 MARKUP_NAME = "<img src=x onerror=document.body.remove()>"
 MARKUP_DATA = '</pre><script>document.body.remove()</script><b>bold</b> &amp; "quoted" `ticks`'

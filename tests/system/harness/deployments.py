@@ -15,11 +15,11 @@ from typing import Any
 
 import yaml  # type: ignore[import-untyped]
 from ensemble import HOST, Server, free_ports
-from wire import Session
 
 from harness.namespaces import needs_namespaces
 from harness.sandbox import DEPLOY, Process, Sandbox, kill, needs, run, until
 from harness.web import fetch
+from harness.wire import Session
 
 ALL = range(3)
 

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Checks that quorate shares a lock with kazoo, and with Curator, on three `quorate server` processes.
 
-    python3 tests/interop/shared_lock.py [--program target/debug/quorate] [--with-lock target/debug/examples/with_lock]
+    python3 tests/system/test_shared_lock.py [--program target/debug/quorate] [--with-lock target/debug/examples/with_lock]
 
 Needs kazoo (pip install kazoo). Exits with 0 if all checks pass. Quorate's side is the example `with_lock`: one process for each turn. Curator
 itself is used if there is a JDK, and Debian's package libcurator-recipes-java. Otherwise its algorithm is repeated here. Kazoo and Curator are not
@@ -17,7 +17,7 @@ import time
 import uuid
 
 from ensemble import Ensemble
-from kazoo_ensemble import DEADLINE, SETTINGS, Client, check, stop_cleanly, until
+from test_kazoo import DEADLINE, SETTINGS, Client, check, stop_cleanly, until
 
 PATH = "/shared"
 ROUNDS = 8
@@ -32,7 +32,7 @@ class Curator:
     """Curator's InterProcessMutex, in a Java process of its own."""
 
     def __init__(self, client):
-        program = os.path.join(os.path.dirname(os.path.abspath(__file__)), "CuratorLock.java")
+        program = os.path.join(os.path.dirname(os.path.abspath(__file__)), "java/CuratorLock.java")
         hosts = ",".join(f"{host}:{port}" for host, port in client.hosts)
         self.process = subprocess.Popen(
             ["java", "-cp", ":".join(CLASSPATH), program, hosts, PATH],

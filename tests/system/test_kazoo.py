@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Uses three real `quorate server` processes with kazoo, and kills their leader.
 
-    python3 tests/interop/kazoo_ensemble.py [--program target/debug/quorate] [--kills 3]
+    python3 tests/system/test_kazoo.py [--program target/debug/quorate] [--kills 3]
 
 Needs kazoo (pip install kazoo). Exits with 0 if all checks pass, and otherwise prints what failed. The checks:
 

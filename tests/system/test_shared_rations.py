@@ -9,9 +9,9 @@ from contextlib import ExitStack
 from pathlib import Path
 
 from ensemble import Ensemble
-from kazoo_ensemble import SETTINGS, check, until
-from shared_lock import CLASSPATH
-from shared_paths import Peer, Peers
+from test_kazoo import SETTINGS, check, until
+from test_shared_lock import CLASSPATH
+from test_shared_paths import Peer, Peers
 
 PATH = "/rations"
 # How many permits, additions, puts and items each worker must get with each mix of servers.
@@ -45,7 +45,7 @@ def main() -> None:
     parser.add_argument("--new", required=True, type=Path, help="the folder with today's")
     folders = {side: folder.resolve() for side, folder in vars(parser.parse_args()).items()}
     ensemble, failed = Ensemble(str(folders["old"] / "quorate"), settings=SETTINGS), True
-    curator = ["java", "-cp", ":".join(CLASSPATH), str(Path(__file__).with_name("CuratorLock.java"))]
+    curator = ["java", "-cp", ":".join(CLASSPATH), str(Path(__file__).parent / "java/CuratorLock.java")]
     peers = Peers(ensemble, {"curator": curator} | {side: [str(folder / "contender")] for side, folder in folders.items()})
     try:
         ensemble.start_all()

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Measures what backups of a large ensemble cost its clients, and how long a restore takes.
 
-    tests/interop/backup.py [--nodes 1000000] [--rate 1500] [--rounds 10] [--program target/release/quorate]
+    tests/system/test_backup_cost.py [--nodes 1000000] [--rate 1500] [--rounds 10] [--program target/release/quorate]
 
 Three servers on this machine execute small writes at a fixed rate. Each round measures their latency for a while without a backup, and then
 during one. All figures depend on the machine; the ratio counts.
@@ -18,8 +18,8 @@ import threading
 import time
 
 from ensemble import Ensemble, Server
-from load import ANSWER, OPEN, seconds_until
-from wire import Session, Writer
+from harness.load import ANSWER, OPEN, seconds_until
+from harness.wire import Session, Writer
 
 DATA = b"x" * 100
 

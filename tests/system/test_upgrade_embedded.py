@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Upgrades embedded servers that have a machine, and goes back, while each server writes. With `members`, also changes the members.
 
-    tests/interop/upgrade_embedded.py --old OTHER/writing_server --new target/debug/writing_server --kind members|custom|seeds
+    tests/system/test_upgrade_embedded.py --old OTHER/writing_server --new target/debug/writing_server --kind members|custom|seeds
 
 Both programs are `tests/tools/src/bin/writing_server`; `scripts/upgrade.sh` builds the old one from git. After each step the leader is
 killed. The others must continue without it, and then every server must have all acknowledged writes.

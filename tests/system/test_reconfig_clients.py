@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Removes a server with the `reconfig` of zkCli, and adds it again with that of Curator.
 
-    python3 tests/interop/reconfig_clients.py [--program target/release/quorate]
+    python3 tests/system/test_reconfig_clients.py [--program target/release/quorate]
 
 Needs kazoo, a JDK, and Debian's packages zookeeper and libcurator-recipes-java. Exits with 0 if all checks pass.
 """
@@ -12,9 +12,9 @@ import re
 import subprocess
 
 from kazoo.security import make_digest_acl_credential
-from members import Servers, Writes, check_writes
-from shared_lock import CLASSPATH
-from wire import Session
+from test_members_by_files import Servers, Writes, check_writes
+from test_shared_lock import CLASSPATH
+from harness.wire import Session
 
 SUPERUSER = "super:secret"
 
@@ -38,7 +38,7 @@ def change_members(servers):
     subprocess.run(["/usr/share/zookeeper/bin/zkCli.sh", "-server", address], input=commands, text=True, check=True)
     expect_members(address, "23")
 
-    program = os.path.join(os.path.dirname(os.path.abspath(__file__)), "CuratorReconfig.java")
+    program = os.path.join(os.path.dirname(os.path.abspath(__file__)), "java/CuratorReconfig.java")
     line = servers.by_id["1"].line()
     subprocess.run(["java", "-cp", ":".join(CLASSPATH), program, address, SUPERUSER, line], check=True)
     expect_members(address, "123")

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Tests log-ins and TLS with the programs that operators use: OpenSSL, keytool, MIT's KDC, ZooKeeper's Java client and Kafka.
 
-    tests/interop/security.py target/debug/quorate [--solr DIR] [CHECK…]
+    tests/system/test_logins.py target/debug/quorate [--solr DIR] [CHECK…]
 
 The program needs the feature `kerberos`. Needs kazoo, and Debian's openssl, default-jdk-headless, libzookeeper-java, krb5-kdc and
 krb5-admin-server; exits with 77 without them. Kafka runs only with `--solr`, an installation of Solr 10, which has its jars.
@@ -72,7 +72,7 @@ def java_identity(port, section, flags=""):
     """Returns the identity that the Java client gets, or nothing."""
     jaas = write("client.jaas", f"Client {{ {section}; }};")
     if not Path("Login.class").exists():
-        sh(f"javac -d . -cp {':'.join(JARS)} {HERE}/Login.java")
+        sh(f"javac -d . -cp {':'.join(JARS)} {HERE}/java/Login.java")
     return sh(f"java -cp .:{':'.join(JARS)} -Djava.security.auth.login.config={jaas} {flags} Login localhost:{port} || true").strip()
 
 
@@ -266,7 +266,7 @@ def check_kafka():
         ensemble.until_all_serve()
         kafka = subprocess.Popen(broker)
         cleanup.callback(kafka.kill)
-        use = " ".join(f"'{word}'" for word in [*java, HERE / "Topic.java", f"{HOST}:{port}"])
+        use = " ".join(f"'{word}'" for word in [*java, HERE / "java/Topic.java", f"{HOST}:{port}"])
         assert sh(f"{use} before").splitlines()[-1] == "before"
         ensemble.kill(ensemble.leader())
         assert sh(f"{use} after").splitlines()[-1] == "after" and kafka.poll() is None

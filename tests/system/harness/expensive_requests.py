@@ -8,7 +8,7 @@ The kinds in LARGEST fill a frame, or use up `Limits::request_work`. They keep a
 
 import struct
 
-from wire import OPERATIONS, SET_WATCHES, Session, Writer
+from harness.wire import OPERATIONS, SET_WATCHES, Session, Writer
 
 OPEN = [(31, "world", "anyone")]
 # Below jute.maxbuffer, which counts the header too.

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Writes the fixtures of a release with that release's program. The tests of every later release open them.
 
-    tests/interop/write_fixtures.py target/debug/quorate tests/releases/COMMIT
+    tests/system/test_release_fixtures.py target/debug/quorate tests/releases/COMMIT
 
 * `standalone/`: the snapshots (`data`) and the log (`log`) of a server that was killed.
 * `ensemble/`: three servers that were killed. `stale` led the first epoch, and has an entry that was never committed. `leader` led the
@@ -21,7 +21,7 @@ import time
 from pathlib import Path
 
 from ensemble import HOST, Ensemble, Server
-from wire import OPERATIONS, Session
+from harness.wire import OPERATIONS, Session
 
 HOUR = 60 * 60 * 1000
 SETTINGS = f"tickTime=500\nsyncLimit=120\ninitLimit=120\nmaxSessionTimeout={HOUR}\nextendedTypesEnabled=true\npreAllocSize=1\n"

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Stands in for `quorate server CONFIG` in tests that write their own configuration, and first adds the lines in the variable SETTINGS.
 #
-#   SETTINGS='snapCount=100 syncLimit=10' QUORATE=$PWD/tests/interop/with_settings.sh tests/interop/kazoo_suite.sh
+#   SETTINGS='snapCount=100 syncLimit=10' QUORATE=$PWD/tests/system/with_settings.sh tests/system/kazoo_suite.sh
 #
 # The variable PROGRAM can name a different binary than target/debug/quorate, by its absolute path.
 set -euo pipefail

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Gives ZooKeeper and the program the same settings, and compares whom each lets in. Also mirrors a protected ZooKeeper.
 
-    tests/interop/like_zookeeper.py target/debug/quorate
+    tests/system/test_protections.py target/debug/quorate
 
 Needs Debian's openssl, default-jdk-headless and libzookeeper-java; exits with 77 without them.
 """
@@ -16,7 +16,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from ensemble import HOST, Ensemble, Server
-from security import DIGEST, JARS, sh, until, write
+from test_logins import DIGEST, JARS, sh, until, write
 
 LIBRARIES = [*JARS, *(f"/usr/share/java/{name}.jar" for name in ("metrics-core", "snappy-java", "commons-io"))]
 SASL = "authProvider.1=org.apache.zookeeper.server.auth.SASLAuthenticationProvider\n"

@@ -3,7 +3,7 @@
 # Needs Java and Debian's package `zookeeper` (or CLASSPATH set to a ZooKeeper with its dependencies), and python3.
 # The variable QUORATE can name a program that is built already.
 #
-#   tests/interop/differential.sh [--operations 10000] [--seed 1]
+#   tests/system/differential.sh [--operations 10000] [--seed 1]
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
 classpath=${CLASSPATH:-/etc/zookeeper/conf:/usr/share/java/zookeeper.jar}
@@ -47,4 +47,4 @@ for port in map(int, sys.argv[1:]):
     else:
         sys.exit(f"the server on port {port} did not start")
 PY
-python3 "$here/differential.py" "127.0.0.1:$model" "127.0.0.1:$tested" "$@"
+python3 "$here/test_differential.py" "127.0.0.1:$model" "127.0.0.1:$tested" "$@"

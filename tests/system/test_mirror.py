@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Replaces a running ZooKeeper ensemble by quorate, while clients write and one of them holds a lock.
 
-    python3 tests/interop/mirror_zookeeper.py [--program target/debug/quorate] [--nodes 20000] [--seed 1]
+    python3 tests/system/test_mirror.py [--program target/debug/quorate] [--nodes 20000] [--seed 1]
 
 Needs the same as import_zookeeper.py. Exits with 0 if all checks pass.
 
@@ -28,7 +28,7 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 
 from ensemble import free_ports
-from import_zookeeper import SUPER_DIGEST, check, compare, dump, fill, resume, start, start_zookeeper
+from test_import import SUPER_DIGEST, check, compare, dump, fill, resume, start, start_zookeeper
 from kazoo.client import KazooClient
 from kazoo.exceptions import KazooException
 

@@ -10,7 +10,7 @@ import socket
 import struct
 import time
 
-from wire import Session, Writer
+from harness.wire import Session, Writer
 
 OPEN = [(31, "world", "anyone")]
 EXISTS = -110

@@ -1,13 +1,13 @@
 #!/usr/bin/env python3
 """Attacks one of three real servers, and measures how long the writes of other clients wait meanwhile.
 
-    tests/interop/attack.py tls      [--connections 12000] [--rounds 5]     TLS handshakes, all at once
-    tests/interop/attack.py silent   [--connections 5000] [--files 1024]    connections that send nothing
-    tests/interop/attack.py greedy   [--connections 60] [--seconds 15]      clients that request long lists and read nothing
-    tests/interop/attack.py flood    [--rounds 3] [--seconds 60]            more large writes than the servers can execute
-    tests/interop/attack.py restart  [--connections 600]                    restarts a follower under 70 % of the maximum load
-    tests/interop/attack.py hung                                            stops the thread that writes the log, as a hung disk would
-    tests/interop/attack.py nodes    [--nodes 1000000] [--only KIND,…]      the worst requests, with very many nodes
+    tests/system/test_overload.py tls      [--connections 12000] [--rounds 5]     TLS handshakes, all at once
+    tests/system/test_overload.py silent   [--connections 5000] [--files 1024]    connections that send nothing
+    tests/system/test_overload.py greedy   [--connections 60] [--seconds 15]      clients that request long lists and read nothing
+    tests/system/test_overload.py flood    [--rounds 3] [--seconds 60]            more large writes than the servers can execute
+    tests/system/test_overload.py restart  [--connections 600]                    restarts a follower under 70 % of the maximum load
+    tests/system/test_overload.py hung                                            stops the thread that writes the log, as a hung disk would
+    tests/system/test_overload.py nodes    [--nodes 1000000] [--only KIND,…]      the worst requests, with very many nodes
 
 Needs Linux, Python and openssl; `hung` also needs the permission to use ptrace, and exits with 77 without it. `--program` is the program
 (the release build by default), `--victim` the attacked server: leader (the default) or follower. Fails only if the load cannot be set up,
@@ -35,10 +35,10 @@ import subprocess
 import tempfile
 import time
 
-import worst
+from harness import expensive_requests as worst
 from ensemble import Ensemble, free_ports
-from load import OPEN, Load, seconds_until
-from wire import Closed, Session, Writer
+from harness.load import OPEN, Load, seconds_until
+from harness.wire import Closed, Session, Writer
 
 LARGE = 100_000
 

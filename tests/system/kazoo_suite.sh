@@ -11,14 +11,14 @@ if [ ! -e "$venv/ready" ]; then
   touch "$venv/ready"
 fi
 [ -n "${QUORATE:-}" ] || cargo build --release -p quorate-server
-export QUORATE=${QUORATE:-$PWD/target/release/quorate} PYTHONPATH=$PWD/tests/interop
+export QUORATE=${QUORATE:-$PWD/target/release/quorate} PYTHONPATH=$PWD/tests/system
 # The plug-in starts the servers; the suite only requires that a class path is set.
 export ZOOKEEPER_VERSION=3.8.0 ZOOKEEPER_CLASSPATH=none ZOOKEEPER_PORT_OFFSET=${ZOOKEEPER_PORT_OFFSET:-24000}
 # With this variable, the suite checks the installation of ZooKeeper in kazoo's own CI.
 unset CI
 report=target/interop/kazoo-suite.log
 # `test_errno` uses no server. It closes a file, and fails if a client of an earlier test reuses the descriptor.
-"$venv/bin/python" -W ignore -m pytest -q -p no:cacheprovider -p kazoo_suite --tb=short --pyargs kazoo.tests -k 'not test_errno' "$@" >"$report" 2>&1 || true
+"$venv/bin/python" -W ignore -m pytest -q -p no:cacheprovider -p kazoo_plugin --tb=short --pyargs kazoo.tests -k 'not test_errno' "$@" >"$report" 2>&1 || true
 grep -E '^[0-9]+ (passed|failed).* in ' "$report"
 
 if grep -E '^(FAILED|ERROR) ' "$report"; then

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Changes the servers of a running ensemble as operators do: edits `zoo.cfg` and restarts one server after the other.
 
-    tests/interop/members.py [--program target/release/quorate] [--order 123]
+    tests/system/test_members_by_files.py [--program target/release/quorate] [--order 123]
 
 Three servers become five, five become three with two observers, and then the observers vote and two others observe. Meanwhile a
 client writes at each server. At the end every acknowledged write must exist. `--order` is the order in which the first three servers
@@ -16,8 +16,8 @@ import threading
 import time
 
 from ensemble import Ensemble
-from load import OPEN
-from wire import Closed, Session
+from harness.load import OPEN
+from harness.wire import Closed, Session
 
 STEPS = [("123", ""), ("12345", ""), ("123", "45"), ("345", "12")]
 

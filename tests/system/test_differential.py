@@ -1,10 +1,10 @@
 #!/usr/bin/env python3
 """Sends the same random requests to two servers, and compares every answer, Stat, error and event.
 
-    tests/interop/differential.py A:PORT B:PORT [--operations 10000] [--seed 1]
+    tests/system/test_differential.py A:PORT B:PORT [--operations 10000] [--seed 1]
 
 A is the model, a standalone Apache ZooKeeper with `extendedTypesEnabled=true`. B is the server under test, a standalone
-`quorate server`. `tests/interop/differential.sh` starts both. The function `allowed` lists the accepted differences.
+`quorate server`. `tests/system/differential.sh` starts both. The function `allowed` lists the accepted differences.
 `docs/reference/differences.md` explains those that a user can notice, and comments here explain the rest.
 
 Some numbers differ between servers, so only their meaning is compared. Each zxid of an executed write, and each session, of one
@@ -19,7 +19,7 @@ import collections
 import random
 import sys
 
-from wire import Closed, Event, Reply, Session, Stat
+from harness.wire import Closed, Event, Reply, Session, Stat
 
 NAMES = ["a", "b", "c", "d"]
 BAD_PATHS = ["", "a", "/a/", "//", "/a//b", "/a/../b", "/a/./b", "/.", "/\x01", "/a\x7f", "/\ue000", "/zookeeper/none", None]

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """For many forms of certificates: `check` approves exactly those with which three servers form a quorum and a Java client connects.
 
-    tests/interop/certificates.py target/debug/quorate
+    tests/system/test_certificate_forms.py target/debug/quorate
 
 Needs root for a private /etc/hosts, and Debian's openssl, default-jdk-headless and libzookeeper-java; exits with 77 without them.
 """
@@ -16,7 +16,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from ensemble import HOST, Ensemble, free_ports
-from security import HERE, JARS, sh, until, write
+from test_logins import HERE, JARS, sh, until, write
 
 NAME = "zk1.zk-hs"
 RSA = "rsa:2048"
@@ -138,7 +138,7 @@ def try_form(program, form, classes):
 def run(program):
     with tempfile.TemporaryDirectory() as classes:
         sh(f"ip link set lo up && mount --bind {write(f'{classes}/hosts', f'{HOST} localhost {NAME}')} /etc/hosts")
-        sh(f"javac -d {classes} -cp {':'.join(JARS)} {HERE}/Login.java")
+        sh(f"javac -d {classes} -cp {':'.join(JARS)} {HERE}/java/Login.java")
         wrong = []
         for name, form in FORMS.items():
             os.chdir(tempfile.mkdtemp(dir=classes))

@@ -17,8 +17,8 @@ from typing import Any
 
 from ensemble import Ensemble
 from kazoo.client import KazooClient
-from kazoo_ensemble import DEADLINE, SETTINGS, Client, check, until
-from shared_lock import CLASSPATH
+from test_kazoo import DEADLINE, SETTINGS, Client, check, until
+from test_shared_lock import CLASSPATH
 
 RECIPES = ["lock", "lead", "write", "read"]
 # Which of quorate's recipes each recipe of the other sides waits for. Today's release waits for all of theirs.
@@ -136,7 +136,7 @@ def main() -> None:
     parser.add_argument("--new", required=True, help="the tool `contender`")
     arguments = parser.parse_args()
     ensemble, failed = Ensemble(str(Path(arguments.program).resolve()), settings=SETTINGS), True
-    curator = ["java", "-cp", ":".join(CLASSPATH), str(Path(__file__).with_name("CuratorLock.java"))]
+    curator = ["java", "-cp", ":".join(CLASSPATH), str(Path(__file__).parent / "java/CuratorLock.java")]
     kazoo = [sys.executable, __file__, "--as-kazoo"]
     peers = Peers(ensemble, {"old": [arguments.old], "new": [arguments.new], "curator": curator, "kazoo": kazoo})
     try:

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Upgrades three servers to another release one after the other, and then goes back in the same way, while clients write.
 
-    tests/interop/upgrade.py --old OTHER/quorate --new target/debug/quorate --with-lock OTHER/with_lock target/debug/examples/with_lock
+    tests/system/test_upgrade_binary.py --old OTHER/quorate --new target/debug/quorate --with-lock OTHER/with_lock target/debug/examples/with_lock
 
 `scripts/upgrade.sh` builds the old program from git. For comparison, all servers are first restarted without an upgrade.
 
@@ -23,9 +23,9 @@ import subprocess
 import threading
 import time
 
-from load import OPEN
-from members import Servers
-from wire import Closed, Session
+from harness.load import OPEN
+from test_members_by_files import Servers
+from harness.wire import Closed, Session
 
 EPHEMERAL = 1
 CLOSE_SESSION = -11

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Gives ZooKeeper and the binary the files of common installations, and compares where each listens and whom it admits.
 
-    tests/interop/installations.py target/debug/quorate
+    tests/system/test_installations.py target/debug/quorate
 
 The binary needs the feature `kerberos`. Needs kazoo, and Debian's default-jdk-headless, libzookeeper-java, krb5-kdc and
 krb5-admin-server; exits with 77 without them.
@@ -17,8 +17,8 @@ from collections.abc import Callable
 from pathlib import Path
 
 from ensemble import HOST, Server, free_ports
-from like_zookeeper import LIBRARIES, SASL, start_zookeeper
-from security import DIGEST, KERBEROS, java_identity, sh, until, write
+from test_logins import DIGEST, KERBEROS, java_identity, sh, until, write
+from test_protections import LIBRARIES, SASL, start_zookeeper
 
 # Stands for the machine's address on the network.
 OUTSIDE = "127.0.0.2"

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Changes the servers of a running ensemble with the commands `join`, `remove` and `replace`.
 
-    tests/interop/reconfigure.py [--program target/release/quorate]
+    tests/system/test_members_by_commands.py [--program target/release/quorate]
 
 One server becomes three, then five, then three again. Then one that was removed replaces a killed one, and all servers move to new addresses.
 Meanwhile a client writes at each server. After each step it prints the longest time without a write at a server that the step did not stop, and for a
@@ -17,9 +17,9 @@ import threading
 import time
 
 from ensemble import free_ports
-from load import OPEN
-from members import Servers, Writes, check_writes
-from wire import Closed, Session
+from harness.load import OPEN
+from test_members_by_files import Servers, Writes, check_writes
+from harness.wire import Closed, Session
 
 EPHEMERAL = 1
 

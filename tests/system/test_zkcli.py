@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Runs the same commands in zkCli.sh and in `quorate shell`, and compares what they print.
 
-    tests/interop/zkcli.py --server 127.0.0.1:2181 [--quorate target/debug/quorate] [--zkcli /usr/share/zookeeper/bin/zkCli.sh]
+    tests/system/test_zkcli.py --server 127.0.0.1:2181 [--quorate target/debug/quorate] [--zkcli /usr/share/zookeeper/bin/zkCli.sh]
 
 Both programs run interactively over a pipe, on the same server but with separate paths, so that they do not interfere.
 Values that differ from run to run (zxids, dates, session ids) are replaced by placeholders before the comparison.
@@ -155,7 +155,7 @@ def main():
     parser.add_argument("--second-zkcli", action="store_true", help="run zkCli.sh there too, to compare two servers")
     parser.add_argument("--zkcli", default="/usr/share/zookeeper/bin/zkCli.sh")
     parser.add_argument("--quorate", default="target/debug/quorate")
-    parser.add_argument("--commands", default=__file__.replace("zkcli.py", "zkcli.txt"))
+    parser.add_argument("--commands", default=__file__.replace("test_zkcli.py", "zkcli.txt"))
     parser.add_argument("--record")
     parser.add_argument("--settle", type=float, default=0.1, help="how long to wait for watch events, in seconds")
     parser.add_argument("--verbose", action="store_true")

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """A lock holder reads all the time, so it sends no pings. Its server is cut off. It must notice before its lock passes on.
 
-    tests/interop/cut_off_reader.py target/debug/quorate
+    tests/system/test_partitioned_reader.py target/debug/quorate
 
 Needs kazoo.
 """

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Moves the data and the clients of a ZooKeeper server to quorate, and compares everything that clients can see.
 
-    python3 tests/interop/import_zookeeper.py [--program target/debug/quorate] [--nodes 100000] [--seed 1]
+    python3 tests/system/test_import.py [--program target/debug/quorate] [--nodes 100000] [--seed 1]
 
 Needs Java, Debian's package `zookeeper` (or CLASSPATH set to a ZooKeeper with its dependencies), and kazoo. Exits with 0 if all checks pass.
 
@@ -29,9 +29,9 @@ import threading
 import time
 import zlib
 
-import wire
+from harness import wire
 from kazoo.client import KazooClient
-from wire import OPERATIONS, Session
+from harness.wire import OPERATIONS, Session
 
 # Hides the errors that the change of servers causes.
 logging.getLogger("kazoo").addHandler(logging.NullHandler())
