@@ -13,14 +13,14 @@ may_skip() {
     return $status
 }
 
-# system_tests NAME [OPTION…]: runs tests/system/test_NAME.py, and notes the reason for each skip.
+# system_tests NAME [OPTION…]: runs tests/system/test_NAME.py, and notes the name of each skipped test, with the reason.
 system_tests() {
-    local output status=0 reason
+    local output status=0 test
     output=$(mktemp)
     step .ci/pytest "tests/system/test_$1.py" "${@:2}" | tee "$output" || status=$?
-    while read -r reason; do
-        skip "test_$1.py ($reason)"
-    done < <(sed -n 's/^SKIPPED \[[0-9]*\] [^ ]* //p' "$output" | sort -u)
+    while read -r test; do
+        skip "$test"
+    done < <(sed -nE 's/^SKIPPED [^ ]*(test_[a-z_]*\.py[^[ ]*).* - (Skipped: )?(.*)/\1 (\3)/p' "$output" | sort -u)
     rm "$output"
     [ $status = 77 ] || return $status
 }

@@ -53,3 +53,17 @@ need_python() {
     "$python" -m pip --version >/dev/null 2>&1 || step python3 -m venv --clear "$tools/python"
     step "$python" -m pip install --quiet --disable-pip-version-check grpcio==1.86.1 kazoo==2.11.0 mypy==2.5.0 playwright==1.66.1 pytest==9.2.0 pyyaml==6.0.3 ruff==0.17.8
 }
+
+# Sets `kazoo_python` to an interpreter for kazoo's own tests. They create certificates with functions that pyOpenSSL removed in version 24.
+need_kazoo_python() {
+    kazoo_python=$tools/kazoo-suite/bin/python
+    "$kazoo_python" -m pip --version >/dev/null 2>&1 || step python3 -m venv --clear "$tools/kazoo-suite"
+    step "$kazoo_python" -m pip install --quiet --disable-pip-version-check kazoo==2.11.0 objgraph pyjks 'pyopenssl<24' pytest
+}
+
+# Installs what tests/system/harness/java.py needs.
+need_java() {
+    need_debian_program javac default-jdk-headless
+    need_debian_program /usr/share/zookeeper/bin/zkCli.sh zookeeper
+    need_debian_program /usr/share/java/curator-recipes.jar libcurator-recipes-java
+}

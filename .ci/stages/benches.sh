@@ -33,12 +33,8 @@ stage_benches() {
 # short runs of the tools that measure overload and backups; they show that the tools work, but their figures mean nothing
 stage_load_tools() {
     need_debian_program openssl openssl
-    [ "$(uname)" = Linux ] && has python3 openssl || { skip 'overload and backups (need Linux, python3 and openssl)'; return; }
     need_programs
-    step python3 tests/system/test_backup_cost.py --program target/debug/quorate --nodes 2000 --rate 300 --rounds 2 --pause 0.2 --replace
-    local kind
-    for kind in tls silent greedy flood restart nodes; do
-        step python3 tests/system/test_overload.py $kind --program target/debug/quorate --smoke
-    done
-    may_skip 'a hung disk (needs ptrace)' python3 tests/system/test_overload.py hung --program target/debug/quorate --smoke
+    system_tests backup_cost
+    system_tests overload
+    system_tests expensive_requests
 }

@@ -12,9 +12,7 @@ stage_upgrade() {
     need_tool probe
     need_tool writing_server
     need_tool contender
-    need_python
-    need_debian_program javac default-jdk-headless
-    need_debian_program /usr/share/java/curator-recipes.jar libcurator-recipes-java
+    need_java
     need_debian_program ip iproute2
-    step env PYTHON="$python" scripts/upgrade.sh
+    step scripts/upgrade.sh
 }

@@ -1,17 +1,22 @@
-"""Makes kazoo's own test suite start `quorate server` instead of ZooKeeper.
-
-    QUORATE=target/release/quorate ZOOKEEPER_VERSION=3.8.0 ZOOKEEPER_CLASSPATH=none \\
-        python3 -m pytest -p kazoo_suite --pyargs kazoo.tests        (with tests/interop on PYTHONPATH)
+"""A plug-in for pytest that makes kazoo's own tests start quorate instead of ZooKeeper. `test_kazoo_suite.py` loads it.
 
 The suite starts and stops a cluster of three servers by itself. This plug-in only replaces the program. The configuration is the
-same, except that the keys are in PEM files instead of Java key stores.
+same, except that the keys are in PEM files instead of Java key stores, and that it ends with the lines in the variable `SETTINGS`.
 """
 
 import os
-import subprocess
+from pathlib import Path
 
 import OpenSSL
+from harness.sandbox import Sandbox
+from harness.servers import Server
 from kazoo.testing import common
+
+SANDBOX = Sandbox(Path.cwd(), Path(os.environ["PROGRAMS"]))
+
+
+def pytest_unconfigure():
+    SANDBOX.close()
 
 
 class ManagedQuorate(common.ManagedZooKeeper):
@@ -20,9 +25,10 @@ class ManagedQuorate(common.ManagedZooKeeper):
     def run(self):
         if self.running:
             return
-        info, path = self.server_info, self.working_path
-        data = os.path.join(path, "data")
-        os.makedirs(data, exist_ok=True)
+        info = self.server_info
+        server = Server(SANDBOX, info.server_id, home=Path(self.working_path))
+        server.client, server.admin = info.client_port, info.admin_port
+        server.home.mkdir(parents=True, exist_ok=True)
         keys = self._write_keys()
         lines = [
             "tickTime=2000",
@@ -30,11 +36,8 @@ class ManagedQuorate(common.ManagedZooKeeper):
             "syncLimit=2",
             "readonlymode.enabled=true",
             "reconfigEnabled=true",
-            f"dataDir={data}",
-            f"clientPort={info.client_port}",
             f"secureClientPort={info.secure_client_port}",
             "maxClientCnxns=0",
-            f"admin.serverPort={info.admin_port}",
             "ssl.keyStore.location=" + keys["keystore"],
             "ssl.trustStore.location=" + keys["truststore"],
             *self.configuration_entries,
@@ -47,13 +50,8 @@ class ManagedQuorate(common.ManagedZooKeeper):
         # Properties of the JVM become lines of the configuration, without their prefix.
         prefix = "-Dzookeeper."
         lines += [line[len(prefix) :] for line in self.java_system_properties if line.startswith(prefix)]
-        config = os.path.join(path, "zoo.cfg")
-        with open(config, "w") as file:
-            file.write("\n".join(lines) + "\n")
-        with open(os.path.join(data, "myid"), "w") as file:
-            file.write(str(info.server_id))
-        log = open(os.path.join(path, "zookeeper.log"), "a")
-        self.process = subprocess.Popen([os.environ["QUORATE"], "server", config], stdout=log, stderr=log)
+        server.configure("\n".join([*lines, *os.environ["SETTINGS"].split()]) + "\n")
+        self.process = server.start()
         self._running = True
 
     def _write_keys(self):

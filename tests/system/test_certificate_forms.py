@@ -1,22 +1,15 @@
-#!/usr/bin/env python3
-"""For many forms of certificates: `check` approves exactly those with which three servers form a quorum and a Java client connects.
+"""For many forms of certificates, `check` approves exactly those with which three servers form a quorum and a Java client connects."""
 
-    tests/system/test_certificate_forms.py target/debug/quorate
-
-Needs root for a private /etc/hosts, and Debian's openssl, default-jdk-headless and libzookeeper-java; exits with 77 without them.
-"""
-
-import glob
-import os
-import shutil
 import subprocess
-import sys
-import tempfile
 from dataclasses import dataclass
 from pathlib import Path
 
-from ensemble import HOST, Ensemble, free_ports
-from test_logins import HERE, JARS, sh, until, write
+import pytest
+from harness.java import ZOOKEEPER_JAR, identity
+from harness.namespaces import needs_namespaces
+from harness.ports import HOST, free_ports
+from harness.sandbox import needs, sh, until, write
+from harness.servers import Servers
 
 NAME = "zk1.zk-hs"
 RSA = "rsa:2048"
@@ -102,7 +95,7 @@ def create_stores(form):
     return "".join(f"{prefix}.{line}\n" for prefix in ("ssl", "ssl.quorum") for line in stores) + form.settings
 
 
-def java_connects(form, port, classes):
+def java_connects(form, port):
     stores = {"keyStore.location": "own.pem", "trustStore.location": f"{form.trusted}.crt"}
     stores |= {"keyStore.type": "PEM", "trustStore.type": "PEM"}
     if form.key == "ed25519":
@@ -111,50 +104,22 @@ def java_connects(form, port, classes):
         stores |= {"keyStore.location": "own.p12", "keyStore.type": "PKCS12", "keyStore.password": "secret"}
     flags = " ".join(f"-Dzookeeper.ssl.{key}={value}" for key, value in stores.items())
     flags += " -Dzookeeper.client.secure=true -Dzookeeper.clientCnxnSocket=org.apache.zookeeper.ClientCnxnSocketNetty"
-    jars = ":".join([classes, *JARS, *glob.glob("/usr/share/java/netty-*[a-z].jar")])
-    return "x509:CN=" in sh(f"java -XX:TieredStopAtLevel=1 -cp {jars} {flags} Login {NAME}:{port} || true")
+    return "x509:CN=" in identity(f"{NAME}:{port}", flags)
 
 
-def try_form(program, form, classes):
-    """Returns whether `check` approves a form, whether it works, and the report."""
-    ensemble, stores, ports = Ensemble(program), create_stores(form), free_ports(3)
-    for server, port in zip(ensemble.servers, ports, strict=True):
+@pytest.mark.parametrize("form", FORMS.values(), ids=list(FORMS))
+def test_check_approves_a_form_exactly_if_it_works(sandbox, form):
+    needs("openssl", "javac", "keytool", ZOOKEEPER_JAR)
+    needs_namespaces()
+    sandbox.mount("--bind", write("hosts", f"{HOST} localhost {NAME}\n"), at=Path("/etc/hosts"))
+    servers, stores, ports = Servers(sandbox), create_stores(form), free_ports(3)
+    for server, port in zip(servers.servers, ports, strict=True):
         settings = f"initLimit=60\nsyncLimit=60\nsslQuorum=true\nsecureClientPort={port}\n{stores}"
-        server.configure(settings, [line.replace(HOST, NAME) for line in ensemble.lines()])
-    first = ensemble.servers[0]
-    checked = subprocess.run([program, "check", first.config], capture_output=True, text=True, check=False)
-    try:
-        ensemble.start_all()
+        server.configure(settings, [line.replace(HOST, NAME) for line in servers.lines()])
+    first = servers.servers[0]
+    checked = subprocess.run([sandbox.program("quorate"), "check", first.config], capture_output=True, text=True, check=False)
+    assert (checked.returncode == 0) == form.works, checked.stdout
 
-        def has_failed():
-            return first.process and first.process.poll() or "refused a connection" in Path(first.log).read_text()
-
-        until("the servers serve or fail", lambda: ensemble.all_serve() or has_failed())
-        return checked.returncode == 0, ensemble.all_serve() and java_connects(form, ports[0], classes), checked.stdout
-    finally:
-        ensemble.close(failed=False)
-
-
-def run(program):
-    with tempfile.TemporaryDirectory() as classes:
-        sh(f"ip link set lo up && mount --bind {write(f'{classes}/hosts', f'{HOST} localhost {NAME}')} /etc/hosts")
-        sh(f"javac -d {classes} -cp {':'.join(JARS)} {HERE}/java/Login.java")
-        wrong = []
-        for name, form in FORMS.items():
-            os.chdir(tempfile.mkdtemp(dir=classes))
-            is_approved, works, report = try_form(program, form, classes)
-            problems = [line for line in report.splitlines() if line.startswith("problem")]
-            print(f"{name}: {'works' if works else 'fails'}; {problems[0] if problems else 'approved'}", flush=True)
-            wrong += [name] * (not is_approved == works == form.works)
-        assert not wrong, wrong
-
-
-if __name__ == "__main__":
-    os.environ["PATH"] += ":/usr/sbin"
-    if os.getpid() == 1:
-        sys.exit(run(os.path.abspath(sys.argv[1])))
-    unshare = ["unshare", "--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"]
-    has_tools = all(map(shutil.which, ["openssl", "javac", "ip", "unshare"])) and all(map(os.path.exists, JARS))
-    if not has_tools or subprocess.run([*unshare, "true"], check=False).returncode != 0:
-        sys.exit(77)
-    sys.exit(subprocess.run([*unshare, sys.executable, *sys.argv], check=False).returncode)
+    servers.start(0, 1, 2)
+    until("the servers serve or fail", lambda: servers.are_serving() or first.process.poll() or "refused a connection" in first.log())
+    assert (servers.are_serving() and java_connects(form, ports[0])) == form.works

@@ -1,10 +1,6 @@
-#!/usr/bin/env python3
-"""Sends the same random requests to two servers, and compares every answer, Stat, error and event.
+"""Sends the same random requests to ZooKeeper and to quorate, and compares every answer, Stat, error and event.
 
-    tests/system/test_differential.py A:PORT B:PORT [--operations 10000] [--seed 1]
-
-A is the model, a standalone Apache ZooKeeper with `extendedTypesEnabled=true`. B is the server under test, a standalone
-`quorate server`. `tests/system/differential.sh` starts both. The function `allowed` lists the accepted differences.
+Both are standalone. In the code, A is the model, ZooKeeper, and B is quorate. The function `allowed` lists the accepted differences.
 `docs/reference/differences.md` explains those that a user can notice, and comments here explain the rest.
 
 Some numbers differ between servers, so only their meaning is compared. Each zxid of an executed write, and each session, of one
@@ -13,14 +9,15 @@ since its creation. A refused write uses a zxid in ZooKeeper, but not always her
 the same executed write.
 """
 
-import argparse
 import bisect
 import collections
 import random
-import sys
 
+from harness.java import needs_zookeeper, start_zookeeper
+from harness.servers import Server, standalone
 from harness.wire import Closed, Event, Reply, Session, Stat
 
+SETTINGS = "tickTime=2000\nclientPortAddress=127.0.0.1\nmaxClientCnxns=0\nextendedTypesEnabled=true\nadmin.enableServer=false\n"
 NAMES = ["a", "b", "c", "d"]
 BAD_PATHS = ["", "a", "/a/", "//", "/a//b", "/a/../b", "/a/./b", "/.", "/\x01", "/a\x7f", "/\ue000", "/zookeeper/none", None]
 RESERVED = ["/", "/zookeeper", "/zookeeper/quota", "/zookeeper/config"]
@@ -355,33 +352,26 @@ def allowed(request, a, b):
     return None
 
 
-def main():
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("model", help="the address of ZooKeeper")
-    parser.add_argument("tested", help="the address of the server under test")
-    parser.add_argument("--operations", type=int, default=10_000)
-    parser.add_argument("--seed", type=int, default=1)
-    parser.add_argument("--history", nargs="*", default=[], metavar="PATH", help="print the requests for these paths")
-    options = parser.parse_args()
-    run = Comparison(options.model, options.tested, options.seed)
+def test_random_requests_get_the_answers_and_events_of_zookeeper(sandbox, size, pytestconfig):
+    needs_zookeeper()
+    model, seed = Server(sandbox, name="zookeeper"), size("seed", 1)
+    model.configure(SETTINGS)
+    start_zookeeper(model)
+    model.until_serving()
+    run = Comparison(model.address, standalone(sandbox, SETTINGS).address, seed)
     for path in ("/t", "/containers"):
         answers = [session.call("create", path, b"", [ANYONE], 0) for session in run.sessions[0]]
         run.compare(("create", path), *answers)
-    for _ in range(options.operations):
+    for _ in range(size("operations", 10_000)):
         run.step()
         if len(run.differences) >= 20:
             break
     nodes = run.whole()
     for at, request, what in run.differences:
         print(f"DIFFERS at {at}: {request!r}: {what}")
-    print(*run.history(options.history), sep="\n", end="")
-    print(f"seed {options.seed}: {sum(run.counts.values())} operations, {run.events} events, {nodes} nodes at the end")
+    print(*run.history(pytestconfig.option.history), sep="\n", end="")
+    print(f"seed {seed}: {sum(run.counts.values())} operations, {run.events} events, {nodes} nodes at the end")
     print("requests:", ", ".join(f"{kind} {count}" for kind, count in run.counts.most_common()))
     print("errors:", ", ".join(f"{code} {count}" for code, count in run.errors.most_common()))
     print("allowed:", ", ".join(f"{name} {count}" for name, count in run.allowed.most_common()) or "none")
-    print(f"{len(run.differences)} differences")
-    return 1 if run.differences else 0
-
-
-if __name__ == "__main__":
-    sys.exit(main())
+    assert not run.differences

@@ -8,8 +8,8 @@ from contextlib import suppress
 from queue import Queue
 
 import pytest
-from ensemble import HOST, Server
 from harness.sandbox import PATIENCE, kill, stop, until
+from harness.servers import Servers
 from kazoo.client import KazooClient, KazooState
 from kazoo.exceptions import ConnectionClosedError, ConnectionLoss, SessionExpiredError, SessionMovedError
 from kazoo.protocol.states import EventType
@@ -24,7 +24,7 @@ class Client(KazooClient):
 
     def __init__(self, server, session=None):
         # A long session has rare pings, which would reveal to a server that the session has moved.
-        super().__init__(f"{HOST}:{server.client}", timeout=20 * TICK, client_id=session, connection_retry={"max_tries": 1})
+        super().__init__(server.address, timeout=20 * TICK, client_id=session, connection_retry={"max_tries": 1})
         self.start(PATIENCE)
         self.is_disconnected = threading.Event()
         self.add_listener(self.note)
@@ -36,15 +36,13 @@ class Client(KazooClient):
 
 class Ensemble:
     def __init__(self, sandbox):
-        self.sandbox, self.processes, self.clients = sandbox, {}, []
-        self.servers = [Server(str(sandbox.folder / str(number)), number) for number in (1, 2, 3)]
-        for server in self.servers:
-            server.configure(SETTINGS, [member.line() for member in self.servers])
+        self.processes, self.clients = {}, []
+        self.servers = Servers(sandbox, settings=SETTINGS).servers
         self.start(*self.servers)
 
     def start(self, *servers):
         for server in servers:
-            self.processes[server] = self.sandbox.start(f"server-{server.id}", self.sandbox.program("quorate"), "server", server.config)
+            self.processes[server] = server.start()
 
     def leader_and_followers(self):
         """Waits until all running servers are serving, and returns them."""

@@ -1,25 +1,19 @@
-#!/usr/bin/env python3
-"""Changes the servers of a running ensemble with the commands `join`, `remove` and `replace`.
+"""Membership changes with the commands `join`, `remove` and `replace`, while a client writes at each server.
 
-    tests/system/test_members_by_commands.py [--program target/release/quorate]
-
-One server becomes three, then five, then three again. Then one that was removed replaces a killed one, and all servers move to new addresses.
-Meanwhile a client writes at each server. After each step it prints the longest time without a write at a server that the step did not stop, and for a
-client that continues at another server when its own is lost. At the end every
-acknowledged write must exist, and every ephemeral of a session that lasted through all steps. Needs only Python.
+After each step, the test prints the longest time without a write at the servers that the step did not stop. It also prints that time
+for a client that continues at a different server when its own is lost.
 """
 
-import argparse
 import itertools
-import os
 import subprocess
 import threading
 import time
 
-from ensemble import free_ports
-from harness.load import OPEN
-from test_members_by_files import Servers, Writes, check_writes
-from harness.wire import Closed, Session
+from harness.membership import Writer, assert_no_write_is_lost, restart_with
+from harness.ports import free_ports
+from harness.sandbox import PATIENCE
+from harness.servers import Server
+from harness.wire import OPEN, Closed, Session
 
 EPHEMERAL = 1
 
@@ -27,12 +21,13 @@ EPHEMERAL = 1
 class Ephemerals(threading.Thread):
     """Creates ephemerals in one session. If its server is lost, it resumes the session at the next one."""
 
-    def __init__(self, ports):
+    def __init__(self, sandbox, servers):
         super().__init__(daemon=True)
-        self.addresses = itertools.cycle(f"127.0.0.1:{port}" for port in ports)
+        self.addresses = itertools.cycle(server.address for server in servers)
         self.session, self.done, self.stops = Session(next(self.addresses)), [], False
         self.resume = (self.session.id, self.session.password)
         self.last, self.longest = time.monotonic(), 0.0
+        sandbox.defer(self.stop)
         self.start()
 
     def run(self):
@@ -50,41 +45,46 @@ class Ephemerals(threading.Thread):
         """Returns the longest time without a write since `longest` was reset."""
         return max(self.longest, time.monotonic() - self.last)
 
-    def check(self):
-        """Stops. The session must still exist, and so must every acknowledged ephemeral."""
+    def stop(self):
         self.stops = True
         self.join()
-        if not self.session or self.session.id != self.resume[0]:
-            raise SystemExit("the session with the ephemerals is lost")
-        lost = set(self.done) - set(self.session.call("children", "/").body[0])
-        print(f"{len(self.done)} ephemerals acknowledged, {len(lost)} lost")
-        if lost:
-            raise SystemExit(f"ephemerals are lost, for example {min(lost)}")
+
+    def check(self):
+        """Stops. The session must still exist, and so must every acknowledged ephemeral."""
+        self.stop()
+        assert self.session and self.session.id == self.resume[0], "the session with the ephemerals is lost"
+        assert not set(self.done) - set(self.session.call("children", "/").body[0]), "ephemerals are lost"
 
 
-class Ensemble(Servers):
-    def __init__(self, program):
-        super().__init__(program)
+class Ensemble:
+    """Five servers, named by their ids."""
+
+    def __init__(self, sandbox):
+        self.program, self.servers = sandbox.program("quorate"), {name: Server(sandbox, int(name)) for name in "12345"}
         self.writers, self.ephemerals = {}, None
 
-    def line(self, server):
-        return self.by_id[server].line()
+    def line(self, name):
+        return self.servers[name].line()
 
-    def run(self, *servers, members):
+    def run(self, *names, members):
         """Starts servers. Each has these members in its configuration."""
-        for server in servers:
-            self.start(server, members, "", "standaloneEnabled=false\n")
-            if server not in self.writers:
-                self.writers[server] = Writes(server, self.clients[server])
+        for name in names:
+            restart_with(self.servers[name], [self.servers[member] for member in members], settings="standaloneEnabled=false\n")
+            if name not in self.writers:
+                self.writers[name] = Writer(self.servers[name])
+
+    def until_serving(self, *names):
+        for name in names:
+            self.servers[name].until_serving()
 
     def command(self, at, name, *arguments):
-        """Runs a command on a member. A new server that is not ready yet is refused, so it tries again."""
-        config = os.path.join(self.dir, at, "zoo.cfg")
+        """Runs a command on a member. Retries it, because the leader rejects a new server that is not ready yet."""
+        command = [self.program, name, self.servers[at].config, *arguments]
         for _ in range(20):
-            done = subprocess.run([self.program, name, config, *arguments], capture_output=True, text=True, timeout=120)
+            done = subprocess.run(command, capture_output=True, text=True, timeout=PATIENCE, check=False)
             if done.returncode == 0:
                 return done.stdout
-        raise SystemExit(f"{name} {' '.join(arguments)} failed: {done.stderr}; the logs are in {self.dir}")
+        raise AssertionError(f"{name} {' '.join(arguments)} failed: {done.stderr}")
 
     def step(self, what, change, at):
         """Makes a change, and prints the longest time without a write at the servers `at`, and of the client that changes servers."""
@@ -102,40 +102,32 @@ class Ensemble(Servers):
         )
 
 
-def main():
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--program", default="target/release/quorate")
-    ensemble = Ensemble(parser.parse_args().program)
-
+def test_growing_shrinking_replacing_and_moving_lose_no_write_or_session(sandbox):
+    ensemble = Ensemble(sandbox)
     ensemble.run("1", members="1")
-    ensemble.wait("1", 30)
-    ensemble.ephemerals = Ephemerals(ensemble.clients.values())
+    ensemble.until_serving("1")
+    ensemble.ephemerals = Ephemerals(sandbox, ensemble.servers.values())
     ensemble.run("2", "3", members="123")
     ensemble.step("one server becomes three", lambda: ensemble.command("1", "join", ensemble.line("2"), ensemble.line("3")), "1")
     ensemble.run("4", "5", members="12345")
     ensemble.step("three become five", lambda: ensemble.command("1", "join", ensemble.line("4"), ensemble.line("5")), "123")
     ensemble.step("five become three", lambda: ensemble.command("2", "remove", "1", "5"), "234")
 
-    ensemble.processes["3"].kill()
-    ensemble.processes.pop("3").wait()
-    ensemble.wait("24", 30)
+    ensemble.servers["3"].kill()
+    ensemble.until_serving("2", "4")
     ensemble.run("5", members="2345")
     ensemble.step("a killed server is replaced", lambda: ensemble.command("2", "replace", "3", ensemble.line("5")), "24")
 
     for server in "245":
-        ensemble.by_id[server].quorum, ensemble.by_id[server].election = free_ports(2)
+        ensemble.servers[server].quorum, ensemble.servers[server].election = free_ports(2)
         others = "245".replace(server, "")
 
         def move(server=server, others=others):
             ensemble.command(others[0], "join", ensemble.line(server))
             ensemble.run(server, members="245")
-            ensemble.wait([server], 30)
+            ensemble.until_serving(server)
 
-        ensemble.step(f"server {server} moves to another address", move, others)
+        ensemble.step(f"server {server} moves to a new address", move, others)
     print(ensemble.command("2", "members").strip())
     ensemble.ephemerals.check()
-    check_writes(ensemble, list(ensemble.writers.values()), "2")
-
-
-if __name__ == "__main__":
-    main()
+    assert_no_write_is_lost(list(ensemble.writers.values()), ensemble.servers["2"])

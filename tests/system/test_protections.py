@@ -1,49 +1,31 @@
-#!/usr/bin/env python3
-"""Gives ZooKeeper and the program the same settings, and compares whom each lets in. Also mirrors a protected ZooKeeper.
+"""ZooKeeper and quorate get the same settings, and must admit the same clients. `quorate mirror` meets a protected ZooKeeper."""
 
-    tests/system/test_protections.py target/debug/quorate
-
-Needs Debian's openssl, default-jdk-headless and libzookeeper-java; exits with 77 without them.
-"""
-
-import glob
-import os
-import shutil
 import subprocess
-import sys
-import tempfile
-from contextlib import contextmanager
 from pathlib import Path
 
-from ensemble import HOST, Ensemble, Server
-from test_logins import DIGEST, JARS, sh, until, write
+import pytest
+from harness.java import DIGEST, JAAS_FLAG, SASL_PROVIDER, SYSTEMS, needs_zookeeper, start_with_flags
+from harness.ports import HOST
+from harness.sandbox import kill, needs, sh, until, write
+from harness.servers import Server, Servers
 
-LIBRARIES = [*JARS, *(f"/usr/share/java/{name}.jar" for name in ("metrics-core", "snappy-java", "commons-io"))]
-SASL = "authProvider.1=org.apache.zookeeper.server.auth.SASLAuthenticationProvider\n"
 USERS = rf"""Server {{ {DIGEST} user_ann="a\101${{end}}" user_super="root" debug=true// user_eve="x"
   debug=true/* user_bob="x" */ / user_joe="x"
 ; }};"""
 
 
-def start_zookeeper(server, flags):
-    jars = ":".join([*LIBRARIES, *glob.glob("/usr/share/java/netty-*[a-z].jar")])
-    java = ["java", "-XX:TieredStopAtLevel=1", "-cp", jars, "-Dzookeeper.admin.enableServer=false", *flags.split()]
-    with open(server.log, "ab") as log:
-        server.process = subprocess.Popen([*java, "org.apache.zookeeper.server.quorum.QuorumPeerMain", server.config], stderr=log)
+@pytest.fixture
+def flags(sandbox):
+    needs_zookeeper()
+    return f"{JAAS_FLAG}{write('jaas', USERS)} -Dend=z"
 
 
-@contextmanager
-def serving(is_zookeeper, settings, flags):
-    """Yields the server, or `None` if it refuses the settings."""
-    server = Server(tempfile.mkdtemp(dir=Path.cwd()), 1)
-    server.configure(f"clientPortAddress={HOST}\n{settings}")
-    write(f"{server.home}/java.env", f'JVMFLAGS="{flags}"')
-    start_zookeeper(server, flags) if is_zookeeper else server.start(PROGRAM)
-    try:
-        until("the server serves", lambda: server.mode() or server.process and server.process.poll())
-        yield server if server.mode() else None
-    finally:
-        server.kill()
+def start(sandbox, system, settings, flags):
+    """Returns the server, or `None` if it rejects the settings."""
+    server = Server(sandbox, name=system)
+    server.configure(f"clientPortAddress={HOST}\n{SASL_PROVIDER}{settings}")
+    start_with_flags(server, system, flags)
+    return server if server.serves_after_startup() else None
 
 
 def client_file(user, password):
@@ -53,66 +35,61 @@ def client_file(user, password):
 
 def may(server, command, *login):
     options = ["-client-configuration", client_file(*login)] if login else []
-    shell = [PROGRAM, "shell", "-server", f"{HOST}:{server.client}", *options, *command.split()]
+    shell = [server.sandbox.program("quorate"), "shell", "-server", server.address, *options, *command.split()]
     return subprocess.run(shell, capture_output=True, check=False).returncode == 0
 
 
-def check_switches(flags):
-    for key, is_open in [
-        ("skipACL", lambda server: may(server, "create /a x sasl:ann:r") and may(server, "get /a")),
-        ("sessionRequireClientSASLAuth", lambda server: may(server, "get /")),
-    ]:
-        for value in ["true", "True", "yes", "1", ""]:
-            found = []
-            for is_zookeeper in (True, False):
-                with serving(is_zookeeper, f"{SASL}{key}={value}\n", flags) as server:
-                    found.append("refused" if server is None else "open" if is_open(server) else "protected")
-            print(f"{key}={value}: ZooKeeper is {found[0]}, quorate {found[1]}", flush=True)
-            assert found[0] == found[1] or found[1] != "open" and value in ("yes", "1")
+IS_OPEN = {
+    "skipACL": lambda server: may(server, "create /a x sasl:ann:r") and may(server, "get /a"),
+    "sessionRequireClientSASLAuth": lambda server: may(server, "get /"),
+}
 
 
-def check_users(flags):
-    found = []
-    for is_zookeeper in (True, False):
-        with serving(is_zookeeper, f"{SASL}SASLAuthenticationProvider.superPassword=other\n", flags) as server:
-            assert may(server, "create /sasl x sasl:ann:r") and may(server, "create /ip x ip:10.0.0.1:r")
-            logins = [("ann", "aAz"), ("eve", "x"), ("bob", "x"), ("joe", "x"), ("super", "root"), ("super", "other")]
-            found.append([(user, path) for user, word in logins for path in ("/", "/sasl", "/ip") if may(server, f"get {path}", user, word)])
-    print(f"who reads what: {found[0]}", flush=True)
-    assert found[0] == found[1] == [("ann", "/"), ("ann", "/sasl"), ("super", "/"), ("super", "/sasl")], found
+@pytest.mark.parametrize("value", ["true", "True", "yes", "1", ""])
+@pytest.mark.parametrize("key", IS_OPEN)
+def test_switch_leaves_quorate_no_more_open_than_zookeeper(sandbox, flags, key, value):
+    servers = [start(sandbox, system, f"{key}={value}\n", flags) for system in SYSTEMS]
+    zookeeper, quorate = ("rejected" if server is None else "open" if IS_OPEN[key](server) else "protected" for server in servers)
+    assert quorate == zookeeper or quorate != "open" and value in ("yes", "1")
 
 
-def check_mirror(flags):
-    sh("openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=zk -addext subjectAltName=IP:127.0.0.1 -keyout key -out crt && cat key crt > pem")
-    tls = f"sslQuorum=true\nssl.quorum.keyStore.location={Path('pem').resolve()}\n"
-    tls += f"ssl.quorum.trustStore.location={Path('crt').resolve()}\n"
-    tls += "ssl.quorum.keyStore.type=PEM\nssl.quorum.trustStore.type=PEM\n"
-    login, new = f"{SASL}sessionRequireClientSASLAuth=true\n", Server(tempfile.mkdtemp(dir=Path.cwd()), 1)
+@pytest.mark.parametrize("system", SYSTEMS)
+def test_jaas_file_with_escapes_and_comments_has_the_same_users(sandbox, flags, system):
+    server = start(sandbox, system, "SASLAuthenticationProvider.superPassword=other\n", flags)
+    assert may(server, "create /sasl x sasl:ann:r") and may(server, "create /ip x ip:10.0.0.1:r")
+    logins = [("ann", "aAz"), ("eve", "x"), ("bob", "x"), ("joe", "x"), ("super", "root"), ("super", "other")]
+    found = [(user, path) for user, word in logins for path in ("/", "/sasl", "/ip") if may(server, f"get {path}", user, word)]
+    assert found == [("ann", "/"), ("ann", "/sasl"), ("super", "/"), ("super", "/sasl")]
+
+
+def zookeeper_ensemble(sandbox, settings, flags):
+    servers = Servers(sandbox, 2, settings=f"tickTime=2000\ninitLimit=30\nsyncLimit=30\n{settings}", name="zookeeper")
+    for server in servers.servers:
+        start_with_flags(server, "ZooKeeper", flags)
+    servers.until_serving()
+    return servers
+
+
+def first_message_of_mirror(sandbox, name, zookeeper, *options):
+    new = Server(sandbox, name=name)
     new.configure()
-    for settings, attempts in [
-        (login, [([], "requires a log-in"), (["--client-configuration", client_file("ann", "aAz")], "Following the leader")]),
-        (tls, [([], "use TLS (sslQuorum)")]),
-    ]:
-        old = Ensemble(PROGRAM, 2, f"tickTime=2000\ninitLimit=30\nsyncLimit=30\n{settings}")
-        try:
-            for server in old.servers:
-                start_zookeeper(server, flags)
-            old.until_all_serve(240)
-            for options, expected in attempts:
-                with subprocess.Popen([PROGRAM, "mirror", *options, old.hosts(), new.config], stderr=subprocess.PIPE, text=True) as mirror:
-                    line = mirror.stderr.readline() if mirror.stderr else ""
-                    mirror.kill()
-                print(line, end="", flush=True)
-                assert expected in line
-        finally:
-            old.close(failed=False)
+    mirror = sandbox.start(name, sandbox.program("quorate"), "mirror", *options, zookeeper.hosts(), new.config, answers=True)
+    until("the mirror has written a line", lambda: "\n" in new.log())
+    kill(mirror)
+    return new.log().splitlines()[0]
 
 
-if __name__ == "__main__":
-    PROGRAM = os.path.abspath(sys.argv[1])
-    if not all(map(shutil.which, ["openssl", "java"])) or not all(map(os.path.exists, LIBRARIES)):
-        sys.exit(77)
-    with tempfile.TemporaryDirectory() as scratch:
-        os.chdir(scratch)
-        for check in (check_switches, check_users, check_mirror):
-            check(f"-Djava.security.auth.login.config={write('jaas', USERS)} -Dend=z")
+def test_mirror_follows_a_zookeeper_that_requires_a_login_only_with_one(sandbox, flags):
+    zookeeper = zookeeper_ensemble(sandbox, f"{SASL_PROVIDER}sessionRequireClientSASLAuth=true\n", flags)
+    assert "requires a log-in" in first_message_of_mirror(sandbox, "anonymous", zookeeper)
+    assert "Following the leader" in first_message_of_mirror(sandbox, "ann", zookeeper, "--client-configuration", client_file("ann", "aAz"))
+
+
+def test_mirror_reports_that_zookeepers_quorum_uses_tls(sandbox, flags):
+    needs("openssl")
+    sh("openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=zk -addext subjectAltName=IP:127.0.0.1 -keyout key -out crt")
+    sh("cat key crt > pem")
+    tls = "sslQuorum=true\n"
+    for store, file in [("keyStore", "pem"), ("trustStore", "crt")]:
+        tls += f"ssl.quorum.{store}.location={Path(file).resolve()}\nssl.quorum.{store}.type=PEM\n"
+    assert "use TLS (sslQuorum)" in first_message_of_mirror(sandbox, "mirror", zookeeper_ensemble(sandbox, tls, flags))

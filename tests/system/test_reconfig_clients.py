@@ -1,60 +1,36 @@
-#!/usr/bin/env python3
-"""Removes a server with the `reconfig` of zkCli, and adds it again with that of Curator.
+"""Membership changes with the `reconfig` of ZooKeeper's own clients."""
 
-    python3 tests/system/test_reconfig_clients.py [--program target/release/quorate]
-
-Needs kazoo, a JDK, and Debian's packages zookeeper and libcurator-recipes-java. Exits with 0 if all checks pass.
-"""
-
-import argparse
-import os
 import re
-import subprocess
 
-from kazoo.security import make_digest_acl_credential
-from test_members_by_files import Servers, Writes, check_writes
-from test_shared_lock import CLASSPATH
+from harness.java import CURATOR_JAR, ZKCLI, curator
+from harness.membership import Writer, assert_no_write_is_lost
+from harness.sandbox import await_success, needs, run
+from harness.servers import Servers
 from harness.wire import Session
+from kazoo.security import make_digest_acl_credential
 
 SUPERUSER = "super:secret"
 
 
-def expect_members(address, expected):
+def members(address):
     config = Session(address).call("get", "/zookeeper/config").body[0].decode()
-    if re.findall(r"^server\.(\d+)=", config, re.MULTILINE) != list(expected):
-        raise SystemExit(f"expected the servers {expected}, but the configuration is:\n{config}")
-    print(f"members: {', '.join(expected)}")
+    return re.findall(r"^server\.(\d+)=", config, re.MULTILINE)
 
 
-def change_members(servers):
+def test_zkcli_removes_a_server_and_curator_adds_it_again(sandbox):
+    needs("javac", ZKCLI, CURATOR_JAR)
     digest = make_digest_acl_credential(*SUPERUSER.split(":"))
-    settings = f"admin.enableServer=false\nreconfigEnabled=true\nDigestAuthenticationProvider.superDigest={digest}\n"
-    for server in "123":
-        servers.start(server, "123", "", settings)
-    servers.wait("123", 30)
-    address, writer = f"127.0.0.1:{servers.clients['2']}", Writes("2", servers.clients["2"])
+    settings = f"tickTime=500\ninitLimit=10\nsyncLimit=5\nreconfigEnabled=true\nDigestAuthenticationProvider.superDigest={digest}\n"
+    servers = Servers(sandbox, settings=settings)
+    servers.start_until_serving()
+    first, second, _ = servers.servers
+    writer = Writer(second)
 
-    commands = f"addauth digest {SUPERUSER}\nreconfig -remove 1\nquit\n"
-    subprocess.run(["/usr/share/zookeeper/bin/zkCli.sh", "-server", address], input=commands, text=True, check=True)
-    expect_members(address, "23")
+    zkcli = sandbox.start("zkcli", ZKCLI, "-server", second.address)
+    zkcli.tell(f"addauth digest {SUPERUSER}\nreconfig -remove 1\nquit")
+    await_success(zkcli)
+    assert members(second.address) == ["2", "3"]
 
-    program = os.path.join(os.path.dirname(os.path.abspath(__file__)), "java/CuratorReconfig.java")
-    line = servers.by_id["1"].line()
-    subprocess.run(["java", "-cp", ":".join(CLASSPATH), program, address, SUPERUSER, line], check=True)
-    expect_members(address, "123")
-    check_writes(servers, [writer], "1")
-
-
-def main():
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--program", default="target/release/quorate")
-    servers = Servers(parser.parse_args().program)
-    try:
-        change_members(servers)
-    finally:
-        for process in servers.processes.values():
-            process.kill()
-
-
-if __name__ == "__main__":
-    main()
+    run(*curator("CuratorReconfig.java"), second.address, SUPERUSER, first.line())
+    assert members(second.address) == ["1", "2", "3"]
+    assert_no_write_is_lost([writer], first)

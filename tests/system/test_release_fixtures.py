@@ -1,47 +1,38 @@
-#!/usr/bin/env python3
 """Writes the fixtures of a release with that release's program. The tests of every later release open them.
 
-    tests/system/test_release_fixtures.py target/debug/quorate tests/releases/COMMIT
+    .ci/pytest tests/system/test_release_fixtures.py --long --output tests/releases/COMMIT
 
 * `standalone/`: the snapshots (`data`) and the log (`log`) of a server that was killed.
 * `ensemble/`: three servers that were killed. `stale` led the first epoch, and has an entry that was never committed. `leader` led the
   second epoch, has no snapshot, and has one entry that `follower` lacks.
 * `backup` and `dump.jsonl`: copies of the standalone server's data, if the release has these commands.
 
-Each `nodes.txt` lists what clients saw, and each `session.txt` has the id and the password of an open session. Needs only Python.
+Each `nodes.txt` lists what clients saw, and each `session.txt` has the id and the password of an open session.
 """
 
-import argparse
 import os
 import shutil
 import signal
 import struct
 import subprocess
-import time
 from pathlib import Path
 
-from ensemble import HOST, Ensemble, Server
-from harness.wire import OPERATIONS, Session
+import pytest
+from harness.sandbox import until
+from harness.servers import Server, Servers
+from harness.wire import OPEN, OPERATIONS, Session
 
 HOUR = 60 * 60 * 1000
 SETTINGS = f"tickTime=500\nsyncLimit=120\ninitLimit=120\nmaxSessionTimeout={HOUR}\nextendedTypesEnabled=true\npreAllocSize=1\n"
 OFTEN, NEVER = "snapCount=16\n", "snapCount=100000\n"
 CREDENTIALS = "owner:secret"
-OPEN = [(31, "world", "anyone")]
 EPHEMERAL, SEQUENTIAL, CONTAINER, TTL = 1, 2, 4, 5
 NO_NODE, BAD_VERSION, NODE_EXISTS, QUOTA_EXCEEDED = -101, -103, -110, -125
 
 
-def until(what, condition):
-    end = time.monotonic() + 120
-    while not condition():
-        assert time.monotonic() < end, f"timed out while waiting until {what}"
-        time.sleep(0.05)
-
-
 def connect(server):
     until("a server serves", server.mode)
-    session = Session(f"{HOST}:{server.client}", timeout=HOUR)
+    session = Session(server.address, timeout=HOUR)
     session.auth("digest", CREDENTIALS.encode())
     return session
 
@@ -164,14 +155,14 @@ def leave_tail(leader, followers, session, path):
 def write_standalone(program, server, out):
     log = os.path.join(server.home, "transactions")
     server.configure(f"{SETTINGS}{OFTEN}dataLogDir={log}\n")
-    server.start(program)
+    server.start()
     session = connect(server)
     write_nodes(session, server, "/in-snapshot")
     call(session, "create", "/long", b"0123456789" * 7_000, OPEN, 0)
     write_until_snapshot(session, server)
     server.kill()
     server.configure(f"{SETTINGS}{NEVER}dataLogDir={log}\n")
-    server.start(program)
+    server.start()
     session = connect(server)
     write_nodes(session, server, "/in-log")
     save_listing(session, out / "standalone")
@@ -180,7 +171,7 @@ def write_standalone(program, server, out):
         credentials = Path(server.home, "credentials")
         credentials.write_text(CREDENTIALS)
         with open(out / "dump.jsonl", "wb") as dump:
-            subprocess.run([program, "dump", "--server", f"{HOST}:{server.client}", "--auth", credentials], stdout=dump, check=True)
+            subprocess.run([program, "dump", "--server", server.address, "--auth", credentials], stdout=dump, check=True)
     server.kill()
     save_files(server.data, out / "standalone/data")
     save_files(log, out / "standalone/log")
@@ -192,7 +183,7 @@ def write_ensemble(ensemble, out):
 
     def start(server, snapshots):
         server.configure(SETTINGS + snapshots, ensemble.lines())
-        server.start(ensemble.program)
+        server.start()
 
     def await_leader(server):
         until(f"server {server.id} serves", server.mode)
@@ -204,7 +195,7 @@ def write_ensemble(ensemble, out):
     start(leader, NEVER)
     await_leader(stale)
     start(follower, OFTEN)
-    ensemble.until_all_serve()
+    ensemble.until_serving()
     session = connect(stale)
     call(session, "create", "/tails", b"", OPEN, 0)
     write_nodes(session, stale, "/first-epoch")
@@ -227,25 +218,11 @@ def write_ensemble(ensemble, out):
         save_files(server.data, out / name)
 
 
-def main():
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("program", help="the program of the release")
-    parser.add_argument("out", type=Path, help="the folder to create")
-    arguments = parser.parse_args()
-    if arguments.out.exists():
-        raise SystemExit(f"{arguments.out} exists, and later releases must open it unchanged")
-    ensemble = Ensemble(arguments.program)
-    alone, failed = Server(os.path.join(ensemble.dir, "standalone"), 1), True
-    try:
-        write_standalone(arguments.program, alone, arguments.out)
-        write_ensemble(ensemble, arguments.out / "ensemble")
-        failed = False
-    finally:
-        alone.kill()
-        ensemble.close(failed)
-        if failed:
-            shutil.rmtree(arguments.out, ignore_errors=True)
-
-
-if __name__ == "__main__":
-    main()
+@pytest.mark.long
+def test_write_fixtures(sandbox, pytestconfig):
+    out = Path(pytestconfig.option.output or "output")
+    assert not out.exists(), f"{out} exists, and later releases must open it unchanged"
+    written = sandbox.folder / "fixtures"
+    write_standalone(sandbox.program("quorate"), Server(sandbox, name="standalone"), written)
+    write_ensemble(Servers(sandbox), written / "ensemble")
+    shutil.copytree(written, out)

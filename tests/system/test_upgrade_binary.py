@@ -1,36 +1,31 @@
-#!/usr/bin/env python3
-"""Upgrades three servers to another release one after the other, and then goes back in the same way, while clients write.
+"""Upgrades three servers from the last release one after the other, and then goes back in the same way, while clients write.
 
-    tests/system/test_upgrade_binary.py --old OTHER/quorate --new target/debug/quorate --with-lock OTHER/with_lock target/debug/examples/with_lock
-
-`scripts/upgrade.sh` builds the old program from git. For comparison, all servers are first restarted without an upgrade.
+For comparison, all servers are first restarted without an upgrade.
 
 * After each restart, every server must resume a live session and refuse a closed session.
 * After each restart, the remote clients of both releases (`quorate dump`) must read from the restarted server.
 * `with_lock`, a remote worker of each release, must keep its lock through all restarts.
-* A restart may cause one election at most, and the longest pause must be below `--limit`.
+* A restart may cause one election at most, and the longest pause must be below `LONGEST_PAUSE`.
 * At the end, every server must have all acknowledged writes and the ephemeral node of each writer.
-
-Needs only Python.
 """
 
-import argparse
-import atexit
-import shutil
-import signal
 import struct
-import subprocess
 import threading
 import time
+from itertools import pairwise
 
-from harness.load import OPEN
-from test_members_by_files import Servers
-from harness.wire import Closed, Session
+from harness.membership import assert_has_nodes
+from harness.sandbox import await_success, run
+from harness.servers import Servers
+from harness.wire import OPEN, Closed, Session
 
+# In seconds.
+LONGEST_PAUSE = 30
 EPHEMERAL = 1
 CLOSE_SESSION = -11
 # Sessions are so long that the holder keeps its lock on a busy machine. With snapshots, each release also reads those of the other.
-SETTINGS = "admin.enableServer=false\nsnapCount=1000\nminSessionTimeout=120000\nmaxSessionTimeout=120000\n"
+SETTINGS = "tickTime=500\ninitLimit=10\nsyncLimit=5\nadmin.enableServer=false\nsnapCount=1000\n"
+SETTINGS += "minSessionTimeout=120000\nmaxSessionTimeout=120000\n"
 
 
 def resume(session, port, last_zxid=0):
@@ -41,12 +36,13 @@ def resume(session, port, last_zxid=0):
 class Writer(threading.Thread):
     """Creates one node after the other. If its server stops, it resumes its session at the next server."""
 
-    def __init__(self, name, ports):
+    def __init__(self, sandbox, name, ports):
         super().__init__(daemon=True)
         self.name, self.ports, self.stops, self.epochs = name, ports, False, set()
         self.session = Session(f"127.0.0.1:{ports[0]}")
         self.zxid = self.session.call("create", f"/{name}", b"", OPEN, EPHEMERAL).zxid
         self.done, self.longest, self.last = [name], 0.0, time.monotonic()
+        sandbox.defer(self.stop)
         self.start()
 
     def run(self):
@@ -68,13 +64,17 @@ class Writer(threading.Thread):
                 self.ports.append(self.ports.pop(0))
                 time.sleep(0.01)
 
-    def await_writes(self, count, limit):
-        """Waits for `count` more writes. Fails after a pause of more than `limit` seconds."""
+    def stop(self):
+        self.stops = True
+        self.join()
+
+    def await_writes(self, count):
+        """Waits for `count` more writes. Fails after a pause of more than `LONGEST_PAUSE`."""
         goal = len(self.done) + count
         while len(self.done) < goal:
             time.sleep(0.01)
             pause = max(self.longest, time.monotonic() - self.last)
-            assert pause <= limit, f"a client waited for {pause:.3f} s"
+            assert pause <= LONGEST_PAUSE, f"a client waited for {pause:.3f} s"
 
 
 def check_sessions(ports):
@@ -88,84 +88,49 @@ def check_sessions(ports):
         assert resume(session, port).id == 0, f"the server at port {port} resumed a closed session"
 
 
-def check_dump(program, port):
-    """Reads the ephemeral node of a writer with the remote client of `program`."""
-    dump = subprocess.run([program, "dump", "--server", f"127.0.0.1:{port}", "/w0"], capture_output=True, text=True, timeout=120)
-    assert '"/w0"' in dump.stdout, f"{program} could not read from the server at port {port}: {dump.stderr}"
-
-
-def hold_lock(with_lock, path, ports):
+def hold_lock(servers, with_lock, path):
     """Returns a process that holds a lock until its input is closed."""
-    hosts = ",".join(f"127.0.0.1:{port}" for port in ports)
-    holder = subprocess.Popen([with_lock, hosts, path, "sh", "-c", "echo held; cat"], stdin=subprocess.PIPE, stdout=subprocess.PIPE)
-    atexit.register(holder.kill)
-    assert holder.stdout.readline() == b"held\n", "the lock was not acquired"
+    holder = servers.sandbox.start("with_lock", with_lock, servers.hosts(), path, "sh", "-c", "echo held; cat", answers=True)
+    assert holder.answer() == "held", "the lock was not acquired"
     return holder
 
 
-def main():
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--old", required=True)
-    parser.add_argument("--new", default="target/release/quorate")
-    parser.add_argument("--with-lock", nargs="*", default=[], help="the example `with_lock` of each release")
-    parser.add_argument("--limit", type=float, default=30.0, help="the longest pause of any client, in seconds")
-    arguments = parser.parse_args()
-    servers = Servers(arguments.old)
-    print(f"After a failure, the logs and data stay in {servers.dir}", flush=True)
-    atexit.register(lambda: [process.kill() for process in servers.processes.values()])
+def count_epochs(writers):
+    for writer in writers:
+        writer.await_writes(100)
+    return len(set().union(*(writer.epochs for writer in writers)))
 
-    def await_serving():
-        modes = servers.wait("123", 60, lambda modes: sorted(map(str, modes.values())) == ["follower", "follower", "leader"])
-        assert not modes, f"not all servers serve: {modes}"
 
-    def count_epochs():
-        for writer in writers:
-            writer.await_writes(100, arguments.limit)
-        return len(set().union(*(writer.epochs for writer in writers)))
+def test_rolling_upgrades_and_downgrades_keep_writes_sessions_and_locks(sandbox, old_programs):
+    old, new = old_programs / "quorate", sandbox.program("quorate")
+    servers = Servers(sandbox, settings=SETTINGS)
+    servers.start_until_serving(old)
+    ports = servers.client_ports
+    writers = [Writer(sandbox, f"w{n}", ports[n:] + ports[:n]) for n in range(3)]
+    workers = [old_programs / "with_lock", sandbox.program("examples/with_lock")]
+    holders = [hold_lock(servers, program, f"/lock-{number}") for number, program in enumerate(workers)]
 
-    for server in "123":
-        servers.start(server, "123", "", SETTINGS)
-    await_serving()
-    ports = [servers.clients[server] for server in "123"]
-    writers = [Writer(f"w{number}", ports[number:] + ports[:number]) for number in range(3)]
-    holders = [hold_lock(program, f"/lock-{number}", ports) for number, program in enumerate(arguments.with_lock)]
-    up_and_down = [("upgrade", arguments.new), ("downgrade", arguments.old)]
-    steps = [("restart", arguments.old, "last")] + [(*step, leader) for leader in ["last", "first"] for step in up_and_down]
-    for step, program, leader in steps + [("upgrade", arguments.new, "last")]:
-        servers.program = program
-        epochs = [count_epochs()]
+    up_and_down = [(*step, leader) for leader in ["last", "first"] for step in [("upgrade", new), ("downgrade", old)]]
+    for step, program, leader in [("restart", old, "last"), *up_and_down, ("upgrade", new, "last")]:
+        epochs = [count_epochs(writers)]
         for writer in writers:
             writer.longest = 0.0
-        for server in sorted("123", key=lambda server: servers.mode(server) == "leader", reverse=leader == "first"):
-            servers.start(server, "123", "", SETTINGS)
-            await_serving()
-            epochs.append(count_epochs())
+        for n in sorted(range(3), key=lambda n: servers.servers[n].mode() == "leader", reverse=leader == "first"):
+            servers.restart(n, program)
+            epochs.append(count_epochs(writers))
             check_sessions(ports)
-            for client in (arguments.old, arguments.new):
-                check_dump(client, servers.clients[server])
-        elections = [after - before for before, after in zip(epochs, epochs[1:])]
+            for client in (old, new):
+                assert '"/w0"' in run(client, "dump", "--server", servers.address(n), "/w0"), f"{client} cannot read an ephemeral node"
+        elections = [after - before for before, after in pairwise(epochs)]
         longest = max(writer.longest for writer in writers)
-        print(f"{step}, leader {leader}: longest pause {longest * 1000:.0f} ms, elections per restart {elections}", flush=True)
+        print(f"{step}, leader {leader}: longest pause {longest * 1000:.0f} ms, elections per restart {elections}")
         assert max(elections) <= 1, "a restart caused more than one election"
+
     for holder in holders:
         assert holder.poll() is None, "the holder has lost its lock"
         holder.stdin.close()
-        assert holder.wait(120) == 0, "the holder could not release its lock"
+        await_success(holder)
     for writer in writers:
-        writer.stops = True
-        writer.join()
-    for port in ports:
-        reader = Session(f"127.0.0.1:{port}")
-        reader.call("sync", "/")
-        there = set(reader.call("children", "/").body[0])
-        lost = [name for writer in writers for name in writer.done if name not in there]
-        if lost:
-            raise SystemExit(f"acknowledged writes are lost, for example {lost[:5]}; the directories are in {servers.dir}")
-    for process in servers.processes.values():
-        process.send_signal(signal.SIGTERM)
-        process.wait(30)
-    shutil.rmtree(servers.dir)
-
-
-if __name__ == "__main__":
-    main()
+        writer.stop()
+    for server in servers.servers:
+        assert_has_nodes(server, [name for writer in writers for name in writer.done])

@@ -1,40 +1,20 @@
-#!/usr/bin/env python3
-"""Upgrades embedded servers that have a machine, and goes back, while each server writes. With `members`, also changes the members.
+"""Upgrades embedded servers that have a state machine, and goes back, while each server writes. The program is the tool `writing_server`.
 
-    tests/system/test_upgrade_embedded.py --old OTHER/writing_server --new target/debug/writing_server --kind members|custom|seeds
-
-Both programs are `tests/tools/src/bin/writing_server`; `scripts/upgrade.sh` builds the old one from git. After each step the leader is
-killed. The others must continue without it, and then every server must have all acknowledged writes.
+After each step the leader is killed. The others must continue without it, and then every server must have all acknowledged writes.
 """
 
-import argparse
 import queue
-import shutil
-import subprocess
-import tempfile
 import threading
-import time
-from pathlib import Path
 
-from ensemble import HOST, free_ports
-
-PATIENCE = 60
+import pytest
+from harness.sandbox import PATIENCE, await_success, free_addresses, kill, until
 
 
-def until(what, condition):
-    end = time.monotonic() + PATIENCE
-    while not (result := condition()):
-        if time.monotonic() > end:
-            raise SystemExit(f"timed out while waiting until {what}")
-        time.sleep(0.05)
-    return result
-
-
-class Process:
-    def __init__(self, command):
+class WritingServer:
+    def __init__(self, sandbox, number, command):
         self.command, self.acknowledged = command, []
-        self.answers: queue.Queue[str] = queue.Queue()
-        self.child = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, bufsize=1)
+        self.answers = queue.Queue()
+        self.child = sandbox.start(f"server-{number}", *command, answers=True)
         threading.Thread(target=self.read, daemon=True).start()
 
     def read(self):
@@ -43,30 +23,26 @@ class Process:
             (self.answers.put if kind == "answer" else self.acknowledged.append)(text)
 
     def ask(self, command):
-        print(command, file=self.child.stdin)
+        self.child.tell(command)
         return self.answers.get(timeout=PATIENCE).split()
 
     def stop(self):
         self.child.stdin.close()
-        assert self.child.wait(PATIENCE) == 0, f"{self.command} has failed"
-
-    def kill(self):
-        self.child.kill()
-        self.child.wait()
+        await_success(self.child)
 
 
-class Servers:
-    def __init__(self, home, kind):
+class Ensemble:
+    def __init__(self, sandbox, kind):
         self.kind = kind
-        self.home, self.running, self.started = home, {}, []
-        self.addresses = {number: f"{HOST}:{port}" for number, port in enumerate(free_ports(5), 1)}
+        self.sandbox, self.running, self.started = sandbox, {}, []
+        self.addresses = dict(enumerate(free_addresses(5), 1))
 
     def start(self, number, program, listed):
         members = [f"{other}={self.addresses[other]}" for other in listed]
-        self.run(number, [program, self.kind, str(self.home / str(number)), str(number), *members])
+        self.run(number, [program, self.kind, self.sandbox.folder / str(number), str(number), *members])
 
     def run(self, number, command):
-        self.running[number] = Process(command)
+        self.running[number] = WritingServer(self.sandbox, number, command)
         self.started.append(self.running[number])
 
     def restart(self, number, program, listed):
@@ -91,20 +67,22 @@ class Servers:
         self.await_writes()
         leader = until("a server leads", self.leader)
         killed = self.running.pop(leader)
-        killed.kill()
+        kill(killed.child)
         self.await_writes()
         self.run(leader, killed.command)
         self.await_writes()
         acknowledged = {name for process in self.started for name in list(process.acknowledged)}
         for number, process in self.running.items():
             lost = acknowledged - set(process.ask("writes"))
-            assert not lost, f"{step}: server {number} lacks {len(lost)} acknowledged writes"
+            assert not lost, f"{step}: server {number} is missing {len(lost)} acknowledged writes"
             voters = process.ask("status")[1:]
             assert sorted(map(int, voters)) == sorted(self.running), f"{step}: server {number} has the voters {voters}"
-        print(f"{step}: server {leader} was killed; all have the {len(acknowledged)} acknowledged writes", flush=True)
+        print(f"{step}: server {leader} was killed; all have the {len(acknowledged)} acknowledged writes")
 
 
-def run(servers, old, new):
+@pytest.mark.parametrize("kind", ["members", "custom", "seeds"])
+def test_upgrades_downgrades_and_membership_changes_keep_all_writes(sandbox, old_programs, kind):
+    servers, old, new = Ensemble(sandbox, kind), old_programs / "writing_server", sandbox.program("writing_server")
     three = [1, 2, 3]
     for number in three:
         servers.start(number, old, three)
@@ -131,22 +109,3 @@ def change_members(servers, old, new):
     for number in [4, 5]:
         servers.running.pop(number).stop()
     servers.check("3 voters")
-
-
-def main():
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--old", required=True)
-    parser.add_argument("--new", required=True)
-    parser.add_argument("--kind", choices=["members", "custom", "seeds"], required=True)
-    arguments = parser.parse_args()
-    servers = Servers(Path(tempfile.mkdtemp(prefix="quorate-")), arguments.kind)
-    try:
-        run(servers, arguments.old, arguments.new)
-    finally:
-        for process in servers.started:
-            process.kill()
-        shutil.rmtree(servers.home)
-
-
-if __name__ == "__main__":
-    main()

@@ -1,24 +1,30 @@
-#!/usr/bin/env python3
-"""Runs the same commands in zkCli.sh and in `quorate shell`, and compares what they print.
+"""Runs the commands in `zkcli.txt` in zkCli.sh and in `quorate shell`, and compares what they print.
 
-    tests/system/test_zkcli.py --server 127.0.0.1:2181 [--quorate target/debug/quorate] [--zkcli /usr/share/zookeeper/bin/zkCli.sh]
+Both programs run interactively over a pipe, with separate paths, so that they do not interfere. Values that differ from run to run
+(zxids, dates, session ids) are replaced by placeholders. Standard output and standard error are compared separately.
 
-Both programs run interactively over a pipe, on the same server but with separate paths, so that they do not interfere.
-Values that differ from run to run (zxids, dates, session ids) are replaced by placeholders before the comparison.
-Standard output and standard error are compared separately. Exits with 0 if nothing differs except the commands in EXPECTED.
-
-With --record FILE only zkCli.sh runs, and its transcript is written to FILE. The transcript beside this script was recorded
-this way, with zkCli.sh and ZooKeeper 3.8.0. server/tests/program/transcript.rs compares with it, without zkCli.sh.
+With `--output FILE`, the first test saves the transcript of zkCli.sh. `zkcli-3.8.0.transcript` was recorded this way, and
+`server/tests/program/transcript.rs` compares with it on machines without Java.
 """
 
-import argparse
 import queue
 import re
 import subprocess
-import sys
 import threading
 import time
+from pathlib import Path
 
+import pytest
+from harness.java import ZKCLI, start_zookeeper
+from harness.sandbox import PATIENCE, needs, write
+from harness.servers import Server, standalone
+
+pytestmark = pytest.mark.long
+
+SETTINGS = "tickTime=2000\nextendedTypesEnabled=true\n"
+COMMANDS = [line for line in Path(__file__).with_name("zkcli.txt").read_text("utf-8").splitlines() if line.strip() and line[0] != "#"]
+# The seconds to wait for watch events.
+SETTLE = 0.1
 MARK_OUT = re.compile(r"^printwatches is (on|off)$")
 MARK_ERR = "Command index out of range"
 
@@ -36,14 +42,12 @@ EXPECTED = {
 class Shell:
     """One interactive program. Threads read its two outputs."""
 
-    def __init__(self, command):
-        self.command = command
+    def __init__(self, sandbox, command):
+        self.sandbox, self.command = sandbox, command
         self.start()
 
     def start(self):
-        self.process = subprocess.Popen(
-            self.command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True, bufsize=1
-        )
+        self.process = self.sandbox.start("shell", *self.command, env={"LC_ALL": "C.UTF-8"}, answers=True, errors=subprocess.PIPE)
         self.out, self.err = queue.Queue(), queue.Queue()
         for stream, lines in ((self.process.stdout, self.out), (self.process.stderr, self.err)):
             threading.Thread(target=self.pump, args=(stream, lines), daemon=True).start()
@@ -56,11 +60,8 @@ class Shell:
         lines.put(None)
 
     def await_connection(self):
-        deadline = time.monotonic() + 20
-        while time.monotonic() < deadline:
-            line = self.out.get(timeout=20)
-            if line is None or "state:SyncConnected" in line:
-                return
+        while (line := self.out.get(timeout=PATIENCE)) is not None and "state:SyncConnected" not in line:
+            pass
 
     def run(self, line, settle):
         """Runs a command. Returns its lines on stdout, those on stderr, and whether the program still runs."""
@@ -77,7 +78,7 @@ class Shell:
         err, err_open = self.collect(self.err, lambda text: text == MARK_ERR)
         alive = out_open and err_open
         if not alive:
-            self.process.wait(timeout=20)
+            self.process.wait(timeout=PATIENCE)
         return out, err, alive
 
     @staticmethod
@@ -85,21 +86,13 @@ class Shell:
         """Returns the lines before the mark, and whether the mark came before the end of the stream."""
         seen = []
         while True:
-            try:
-                line = lines.get(timeout=20)
-            except queue.Empty:
-                raise SystemExit(f"no answer within 20 s; so far: {seen}")
+            line = lines.get(timeout=PATIENCE)
             if line is None:
                 return seen, False
             if is_mark(line):
                 return seen, True
             if not line.startswith("SLF4J"):
                 seen.append(line)
-
-
-def commands(path):
-    with open(path, encoding="utf-8") as lines:
-        return [line.rstrip("\n") for line in lines if line.strip() and not line.startswith("#")]
 
 
 KINDS = [
@@ -119,7 +112,7 @@ def plain(lines, root):
         # A set in Java has no order. The lists of all commands differ, because each program lacks some of the other.
         if line.startswith("[/"):
             line = "[" + ", ".join(sorted(line[1:-1].split(", "))) + "]"
-        if line.startswith("\t") or line.startswith(("ZooKeeper -server", "quorate shell [-server")):
+        if line.startswith(("\t", "ZooKeeper -server", "quorate shell [-server")):
             continue
         for pattern, kind in KINDS:
             line = pattern.sub(kind, line)
@@ -128,17 +121,17 @@ def plain(lines, root):
     return kept
 
 
-def transcript(command, root, script, settle):
-    shell = Shell(command)
+def transcript(server, root, *program):
+    shell = Shell(server.sandbox, [*program, "-server", server.address])
     shell.run(f"deleteall {root}", 0)
     answers = []
-    for line in script:
-        out, err, alive = shell.run(line.replace("/ROOT", root), settle if line.startswith(EVENTFUL) else 0)
+    for line in COMMANDS:
+        out, err, alive = shell.run(line.replace("/ROOT", root), SETTLE if line.startswith(EVENTFUL) else 0)
         answers.append((plain(out, root), plain(err, root), alive))
         if not alive:
             shell.start()
     shell.process.stdin.close()
-    shell.process.wait(timeout=20)
+    shell.process.wait(timeout=PATIENCE)
     return answers
 
 
@@ -148,43 +141,28 @@ def show(answer):
     return text + ([] if alive else ["  (the program ended)"])
 
 
-def main():
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--server", default="127.0.0.1:2181")
-    parser.add_argument("--second", help="the server for `quorate shell`, if it is a different one")
-    parser.add_argument("--second-zkcli", action="store_true", help="run zkCli.sh there too, to compare two servers")
-    parser.add_argument("--zkcli", default="/usr/share/zookeeper/bin/zkCli.sh")
-    parser.add_argument("--quorate", default="target/debug/quorate")
-    parser.add_argument("--commands", default=__file__.replace("test_zkcli.py", "zkcli.txt"))
-    parser.add_argument("--record")
-    parser.add_argument("--settle", type=float, default=0.1, help="how long to wait for watch events, in seconds")
-    parser.add_argument("--verbose", action="store_true")
-    args = parser.parse_args()
-
-    script = commands(args.commands)
-    zkcli = [args.zkcli, "-server", args.server]
-    theirs = transcript(zkcli, "/interop-a", script, args.settle)
-    if args.record:
-        with open(args.record, "w", encoding="utf-8") as file:
-            for line, answer in zip(script, theirs):
-                print("\n".join([f"> {line}"] + show(answer)), file=file)
-        return 0
-
-    second = [args.zkcli] if args.second_zkcli else [args.quorate, "shell"]
-    ours = transcript([*second, "-server", args.second or args.server], "/interop-b", script, args.settle)
-    differences = 0
-    for line, expected, found in zip(script, theirs, ours):
-        if expected == found:
-            if args.verbose:
-                print("\n".join([f"> {line}"] + show(found)))
-        elif line in EXPECTED:
-            print(f"> {line}\n  differs as expected: {EXPECTED[line]}")
-        else:
-            differences += 1
-            print("\n".join([f"> {line}", " zkCli:"] + show(expected) + [" quorate:"] + show(found)))
-    print(f"{len(script) - differences} passed, {differences} failed")
-    return 1 if differences else 0
+def assert_same(expected, found):
+    differences = [
+        "\n".join([f"> {line}", " expected:", *show(theirs), " found:", *show(ours)])
+        for line, theirs, ours in zip(COMMANDS, expected, found, strict=True)
+        if theirs != ours and line not in EXPECTED
+    ]
+    assert not differences, "\n".join(differences)
 
 
-if __name__ == "__main__":
-    sys.exit(main())
+def test_shell_prints_the_same_as_zkcli_with_zookeeper(sandbox, pytestconfig):
+    needs("java", ZKCLI)
+    server = Server(sandbox)
+    server.configure(SETTINGS)
+    start_zookeeper(server)
+    server.until_serving()
+    theirs = transcript(server, "/interop-a", ZKCLI)
+    lines = [text for line, answer in zip(COMMANDS, theirs) for text in [f"> {line}", *show(answer)]]
+    write(pytestconfig.option.output or "transcript", "\n".join(lines) + "\n")
+    assert_same(theirs, transcript(server, "/interop-b", sandbox.program("quorate"), "shell"))
+
+
+def test_shell_prints_the_same_as_zkcli_with_quorate(sandbox):
+    needs("java", ZKCLI)
+    server = standalone(sandbox, SETTINGS)
+    assert_same(transcript(server, "/interop-a", ZKCLI), transcript(server, "/interop-b", sandbox.program("quorate"), "shell"))

@@ -1,7 +1,6 @@
 #!/usr/bin/env bash
-# Stands in for `quorate server CONFIG` in tests that write their own configuration, and first adds the lines in the variable SETTINGS.
-#
-#   SETTINGS='snapCount=100 syncLimit=10' QUORATE=$PWD/tests/system/with_settings.sh tests/system/kazoo_suite.sh
+# Stands in for `quorate server CONFIG`, and first adds the lines in the variable SETTINGS. The stage `clients` uses it for the
+# clients in Rust, which write their own configuration.
 #
 # The variable PROGRAM can name a different binary than target/debug/quorate, by its absolute path.
 set -euo pipefail

@@ -14,12 +14,13 @@ from pathlib import Path
 from typing import Any
 
 import yaml  # type: ignore[import-untyped]
-from ensemble import HOST, Server, free_ports
 
 from harness.namespaces import needs_namespaces
+from harness.ports import HOST, free_ports
 from harness.sandbox import DEPLOY, Process, Sandbox, kill, needs, run, until
+from harness.servers import Server
 from harness.web import fetch
-from harness.wire import Session
+from harness.wire import OPEN, Session
 
 ALL = range(3)
 
@@ -45,8 +46,8 @@ class Deployment(ABC):
             self.mount(self.volume(n), size.removesuffix("i"))
 
     @abstractmethod
-    def command(self, n: int) -> tuple[list[str | Path], dict[str, str]]:
-        """Returns the command line and the environment of a server."""
+    def launch(self, n: int) -> Process:
+        """Starts the process of a server."""
 
     @abstractmethod
     def data(self, n: int) -> Path:
@@ -85,8 +86,7 @@ class Deployment(ABC):
 
     def start(self, *servers: int) -> None:
         for n in servers:
-            command, variables = self.command(n)
-            self.processes[n] = self.sandbox.start(f"server-{n}", *command, cwd=self.home(n), env=variables)
+            self.processes[n] = self.launch(n)
 
     def kill(self, *servers: int) -> None:
         kill(*map(self.processes.pop, servers))
@@ -138,7 +138,7 @@ class Chart(Deployment):
     def __init__(self, sandbox: Sandbox) -> None:
         needs("helm")
         super().__init__(sandbox, "quorate", stateful_set(run("helm", "template", "zk", DEPLOY / "chart")))
-        self.servers = [Server(str(self.home(n)), n + 1) for n in ALL]
+        self.servers = [Server(sandbox, n + 1, f"server-{n}", self.home(n)) for n in ALL]
         self.configure(ALL)
 
     def configure(self, servers: Iterable[int], *more: str) -> None:
@@ -148,18 +148,18 @@ class Chart(Deployment):
             settings = {line.split("=")[0]: line + "\n" for line in lines}
             self.servers[n].configure("".join(settings.values()), [server.line() for server in self.servers])
 
-    def command(self, n: int) -> tuple[list[str | Path], dict[str, str]]:
-        return [self.program, "server", self.servers[n].config], {}
+    def launch(self, n: int) -> Process:
+        return self.servers[n].start(self.program)
 
     def data(self, n: int) -> Path:
         return self.volume(n) / "quorate"
 
     def session(self, n: int) -> Session:
-        return Session(f"{HOST}:{self.servers[n].client}")
+        return Session(self.servers[n].address)
 
     def write(self, n: int, name: str) -> None:
         session = self.session(n)
-        assert session.call("create", f"/{name}", b"", [(31, "world", "anyone")], 0).error == 0
+        assert session.call("create", f"/{name}", b"", OPEN, 0).error == 0
         assert session.call("exists", f"/{name}").error == 0
         session.call("close")
         session.drop()
@@ -174,9 +174,9 @@ class Embedded(Deployment):
         for n in ALL:
             (self.home(n) / "secret").write_text(secret)
 
-    def command(self, n: int) -> tuple[list[str | Path], dict[str, str]]:
-        addresses = self.addresses()
-        return [self.program, addresses[n], *addresses], {name: self.variables[name] for name in ("DATA_DIR", "RUST_LOG")}
+    def launch(self, n: int) -> Process:
+        addresses, variables = self.addresses(), {name: self.variables[name] for name in ("DATA_DIR", "RUST_LOG")}
+        return self.sandbox.start(f"server-{n}", self.program, addresses[n], *addresses, cwd=self.home(n), env=variables)
 
     def data(self, n: int) -> Path:
         return self.home(n) / self.variables["DATA_DIR"]

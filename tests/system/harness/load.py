@@ -10,27 +10,17 @@ import socket
 import struct
 import time
 
-from harness.wire import Session, Writer
+from harness.sandbox import seconds_until
+from harness.wire import OPEN, Session, Writer
 
-OPEN = [(31, "world", "anyone")]
 EXISTS = -110
 ANSWER = struct.Struct(">iiqi")
-
-
-def seconds_until(is_done, limit=60):
-    """Waits for a condition, and returns how long that took. Fails after `limit` seconds."""
-    began = time.monotonic()
-    while not is_done():
-        if time.monotonic() > began + limit:
-            raise TimeoutError(f"the expected state was not reached in {limit} s")
-        time.sleep(0.02)
-    return time.monotonic() - began
 
 
 class Client:
     """Sets the data of its nodes in turn, with up to `window` requests in flight."""
 
-    def __init__(self, port, paths, size, window):
+    def __init__(self, port: int, paths: list[str], size: int, window: int) -> None:
         self.session = Session(f"127.0.0.1:{port}", timeout=30_000)
         requests = b""
         for path in paths:
@@ -46,7 +36,7 @@ class Client:
         self.sent, self.may_send = 0, window * self.length
         self.heard = time.monotonic()
 
-    def send(self):
+    def send(self) -> bool:
         """Sends as much as the window allows. Returns False if the socket cannot take all of it yet."""
         while self.sent < self.may_send:
             begin = self.sent % len(self.requests)
@@ -56,7 +46,7 @@ class Client:
                 return False
         return True
 
-    def receive(self):
+    def receive(self) -> tuple[int, int]:
         """Returns how many writes were executed, and how many refused."""
         received = self.socket.recv(1 << 18)
         if not received:
@@ -76,41 +66,50 @@ class Client:
 class Load:
     """Clients that share the nodes and are spread over `ports`, until `stop`. Counts executed writes, refused writes and lost connections."""
 
-    def __init__(self, ports, clients, nodes, size, window):
+    def __init__(self, ports: list[int], clients: int, nodes: int, size: int, window: int) -> None:
         self.counts = multiprocessing.Array("q", 5, lock=False)
         self.began = multiprocessing.Event()
         self.process = multiprocessing.Process(target=self._run, args=(ports, clients, nodes, size, window), daemon=True)
         self.process.start()
         while not self.began.wait(0.1):
-            if not self.process.is_alive():
-                raise SystemExit("the clients of the load failed to start")
-
-    done, refused, lost = (property(lambda self, n=n: self.counts[n]) for n in range(3))
+            assert self.process.is_alive(), "the clients of the load failed to start"
 
     @property
-    def silence(self):
+    def done(self) -> int:
+        return self.counts[0]
+
+    @property
+    def refused(self) -> int:
+        return self.counts[1]
+
+    @property
+    def lost(self) -> int:
+        return self.counts[2]
+
+    @property
+    def silence(self) -> float:
         """The longest time that a client waited for its next answer, in seconds."""
         return self.counts[3] / 1000
 
-    def rate(self, seconds):
+    def rate(self, seconds: float) -> float:
         """Measures the writes per second for this time, or until the first write if that takes longer."""
         done, began = self.done, time.monotonic()
         time.sleep(seconds)
         seconds_until(lambda: self.done > done)
         return (self.done - done) / (time.monotonic() - began)
 
-    def limit(self, rate):
+    def limit(self, rate: float) -> None:
         """Keeps to this many writes per second from now on."""
         self.counts[4] = int(rate)
 
-    def stop(self):
+    def stop(self) -> None:
         self.process.terminate()
         self.process.join()
 
-    def _run(self, ports, clients, nodes, size, window):
+    def _run(self, ports: list[int], count: int, nodes: int, size: int, window: int) -> None:
         ready = selectors.DefaultSelector()
-        for number in range(clients):
-            paths = [f"/load-{node:04}" for node in range(number, nodes, clients)]
+        for number in range(count):
+            paths = [f"/load-{node:04}" for node in range(number, nodes, count)]
             client = Client(ports[number % len(ports)], paths, size, window)
             ready.register(client.socket, selectors.EVENT_READ | selectors.EVENT_WRITE, client)
         self.began.set()
@@ -134,7 +133,7 @@ class Load:
                 silence = looked - min((client.heard for client in clients), default=looked)
                 self.counts[3] = max(self.counts[3], int(silence * 1000))
 
-    def _go_on(self, ready, client, asked, events):
+    def _go_on(self, ready: selectors.BaseSelector, client: Client, asked: int, events: int) -> None:
         if events & selectors.EVENT_READ:
             done, refused = client.receive()
             self.counts[0] += done

@@ -1,5 +1,9 @@
-"""The processes, ports, mounts and threads of one test, and the functions that wait or skip."""
+"""The processes, ports, mounts and threads of one test, and the functions that wait or skip.
 
+This module and `servers` do not import pytest, because benches/outages also uses them.
+"""
+
+import multiprocessing
 import os
 import select
 import shutil
@@ -9,11 +13,12 @@ import threading
 import time
 from collections.abc import Callable
 from concurrent.futures import Future, ThreadPoolExecutor
+from contextlib import ExitStack
 from pathlib import Path
 from typing import TypeVar
+from unittest import SkipTest
 
-import pytest
-from ensemble import HOST, free_ports
+from harness.ports import HOST, free_ports
 
 T = TypeVar("T")
 
@@ -32,10 +37,20 @@ def until(what: str, condition: Callable[[], T | None]) -> T:
     return result
 
 
-def needs(*programs: str) -> None:
-    """Skips the test unless these programs are installed."""
-    if missing := [program for program in programs if not shutil.which(program)]:
-        pytest.skip(f"needs {', '.join(missing)}")
+def seconds_until(is_done: Callable[[], object], limit: float = 60) -> float:
+    """Waits for a condition, and returns how long that took. Raises `TimeoutError` after `limit` seconds."""
+    began = time.monotonic()
+    while not is_done():
+        if time.monotonic() > began + limit:
+            raise TimeoutError(f"the expected state was not reached in {limit} s")
+        time.sleep(0.02)
+    return time.monotonic() - began
+
+
+def needs(*tools: str) -> None:
+    """Skips the test unless these tools are installed. Each is a program on the `PATH`, or the absolute path of a file."""
+    if missing := [tool for tool in tools if not (os.path.exists(tool) if os.path.isabs(tool) else shutil.which(tool))]:
+        raise SkipTest(f"needs {', '.join(missing)}")
 
 
 def run(*command: str | Path) -> str:
@@ -47,6 +62,12 @@ def run(*command: str | Path) -> str:
 
 def sh(command: str) -> str:
     return run("sh", "-c", command).strip()
+
+
+def write(name: str | Path, text: str) -> Path:
+    """Writes a file, and returns its absolute path."""
+    Path(name).write_text(text, encoding="utf-8")
+    return Path(name).resolve()
 
 
 def free_addresses(count: int) -> list[str]:
@@ -102,6 +123,7 @@ class Sandbox:
         self.threads = ThreadPoolExecutor()
         self.tasks: list[Future[None]] = []
         self.is_closing = threading.Event()
+        self.deferred = ExitStack()
 
     def program(self, name: str) -> Path:
         path = self.programs / name
@@ -115,12 +137,13 @@ class Sandbox:
         cwd: Path | None = None,
         env: dict[str, str] | None = None,
         answers: bool = False,
+        errors: int | None = None,
         own_cpu_share: bool = False,
     ) -> Process:
         """Starts a process whose environment is only `PATH` and `env`, and appends its output to `NAME.log`.
 
-        With `answers`, the test reads the standard output instead. With `own_cpu_share`, the process starts a session, because
-        Linux divides the CPUs among sessions.
+        With `answers`, the test reads the standard output instead. `errors` is a file descriptor for the standard error.
+        With `own_cpu_share`, the process starts a session, because Linux divides the CPUs among sessions.
         """
         with (self.folder / f"{name}.log").open("a") as log:
             process = Process(
@@ -129,7 +152,7 @@ class Sandbox:
                 env={"PATH": os.environ["PATH"], **(env or {})},
                 stdin=subprocess.PIPE,
                 stdout=subprocess.PIPE if answers else log,
-                stderr=log,
+                stderr=log if errors is None else errors,
                 text=True,
                 start_new_session=own_cpu_share,
                 process_group=None if own_cpu_share else 0,
@@ -155,10 +178,23 @@ class Sandbox:
 
         self.tasks.append(self.threads.submit(loop))
 
+    def defer(self, action: Callable[[], object]) -> None:
+        """Calls `action` when the test ends, before the processes are killed. The last action runs first."""
+        self.deferred.callback(action)
+
+    def run_deferred(self) -> None:
+        self.deferred.close()
+
     def close(self) -> None:
         self.is_closing.set()
-        self.threads.shutdown()
-        kill(*self.processes)
+        try:
+            self.run_deferred()
+        finally:
+            self.threads.shutdown()
+            for child in multiprocessing.active_children():
+                child.kill()
+                child.join()
+            kill(*self.processes)
         for path in reversed(self.mounts):
             run("umount", "--lazy", path)
         for task in self.tasks:

@@ -4,9 +4,12 @@ It is made to compare servers, not for applications: it retries nothing, hides n
 that those of two servers can be compared completely.
 """
 
+import builtins
 import socket
 import struct
-from collections import namedtuple
+from collections import deque, namedtuple
+from collections.abc import Callable, Iterable, Sequence
+from typing import Any, Self
 
 Stat = namedtuple(
     "Stat",
@@ -16,43 +19,47 @@ Event = namedtuple("Event", "kind state path")
 Reply = namedtuple("Reply", "zxid error body")
 
 NOTIFICATION, PING, AUTH, SET_WATCHES = -1, -2, -4, -8
+# The operations of a multi, and the requests of `Session.pipeline`: a name from `OPERATIONS`, and its arguments.
+Operation = Sequence[Any]
+Acl = Sequence[tuple[int, str, str]]
+OPEN = [(31, "world", "anyone")]
 
 
 class Writer:
     """Encodes records."""
 
-    def __init__(self):
-        self.parts = []
+    def __init__(self) -> None:
+        self.parts: list[bytes] = []
 
-    def int(self, value):
+    def int(self, value: builtins.int) -> Self:
         self.parts.append(struct.pack(">i", value))
         return self
 
-    def long(self, value):
+    def long(self, value: builtins.int) -> Self:
         self.parts.append(struct.pack(">q", value))
         return self
 
-    def bool(self, value):
+    def bool(self, value: builtins.bool) -> Self:
         self.parts.append(b"\x01" if value else b"\x00")
         return self
 
-    def buffer(self, value):
+    def buffer(self, value: builtins.bytes | None) -> Self:
         if value is None:
             return self.int(-1)
         self.int(len(value))
         self.parts.append(value)
         return self
 
-    def string(self, value):
+    def string(self, value: str | None) -> Self:
         return self.buffer(None if value is None else value.encode("utf-8", "surrogatepass"))
 
-    def strings(self, values):
+    def strings(self, values: Sequence[str]) -> Self:
         self.int(len(values))
         for value in values:
             self.string(value)
         return self
 
-    def acl(self, entries):
+    def acl(self, entries: Acl | None) -> Self:
         if entries is None:
             return self.int(-1)
         self.int(len(entries))
@@ -60,31 +67,31 @@ class Writer:
             self.int(perms).string(scheme).string(name)
         return self
 
-    def bytes(self):
+    def bytes(self) -> builtins.bytes:
         return b"".join(self.parts)
 
 
 class Reader:
     """Decodes records."""
 
-    def __init__(self, data):
+    def __init__(self, data: bytes) -> None:
         self.data, self.at = data, 0
 
-    def _unpack(self, form, size):
+    def _unpack(self, form: str, size: builtins.int) -> Any:
         (value,) = struct.unpack_from(form, self.data, self.at)
         self.at += size
         return value
 
-    def int(self):
+    def int(self) -> builtins.int:
         return self._unpack(">i", 4)
 
-    def long(self):
+    def long(self) -> builtins.int:
         return self._unpack(">q", 8)
 
-    def bool(self):
+    def bool(self) -> builtins.bool:
         return self._unpack(">?", 1)
 
-    def buffer(self):
+    def buffer(self) -> bytes | None:
         size = self.int()
         if size < 0:
             return None
@@ -92,23 +99,23 @@ class Reader:
         self.at += size
         return value
 
-    def string(self):
+    def string(self) -> str | None:
         value = self.buffer()
         return None if value is None else value.decode()
 
-    def strings(self):
+    def strings(self) -> list[str | None]:
         return [self.string() for _ in range(self.int())]
 
-    def stat(self):
+    def stat(self) -> Stat:
         return Stat(
             self.long(), self.long(), self.long(), self.long(), self.int(), self.int(), self.int(),
             self.long(), self.int(), self.int(), self.long(),
         )  # fmt: skip
 
-    def acl(self):
+    def acl(self) -> list[tuple[builtins.int, str | None, str | None]]:
         return [(self.int(), self.string(), self.string()) for _ in range(self.int())]
 
-    def rest(self):
+    def rest(self) -> bytes:
         """Returns and consumes all remaining bytes."""
         value, self.at = self.data[self.at :], len(self.data)
         return value
@@ -117,31 +124,31 @@ class Reader:
 # For each operation: its number, how to encode its request, and how to decode its answer.
 
 
-def _create(path, data, acl, flags):
+def _create(path: str, data: bytes | None, acl: Acl, flags: int) -> bytes:
     return Writer().string(path).buffer(data).acl(acl).int(flags).bytes()
 
 
-def _path_version(path, version):
+def _path_version(path: str, version: int) -> bytes:
     return Writer().string(path).int(version).bytes()
 
 
-def _path_watch(path, watch=False):
+def _path_watch(path: str, watch: bool = False) -> bytes:
     return Writer().string(path).bool(watch).bytes()
 
 
-def _path(path):
+def _path(path: str) -> bytes:
     return Writer().string(path).bytes()
 
 
-def _nothing(_reader):
+def _nothing(_reader: Reader) -> tuple[()]:
     return ()
 
 
-def _sorted(names):
+def _sorted(names: Iterable[str]) -> tuple[str, ...]:
     return tuple(sorted(names))
 
 
-OPERATIONS = {
+OPERATIONS: dict[str, tuple[int, Callable[..., bytes], Callable[[Any], Any]]] = {
     "create": (1, _create, lambda r: (r.string(),)),
     "delete": (2, _path_version, _nothing),
     "exists": (3, _path_watch, lambda r: (r.stat(),)),
@@ -178,7 +185,7 @@ OPERATIONS = {
 RESULTS = {number: read for number, _write, read in OPERATIONS.values()}
 
 
-def _multi(operations):
+def _multi(operations: Iterable[Operation]) -> bytes:
     out = Writer()
     for name, *arguments in operations:
         number, write, _read = OPERATIONS[name]
@@ -187,8 +194,8 @@ def _multi(operations):
     return out.int(-1).bool(True).int(-1).bytes()
 
 
-def _multi_results(reader):
-    results = []
+def _multi_results(reader: Reader) -> tuple[Any, ...]:
+    results: list[Any] = []
     while True:
         kind, done, error = reader.int(), reader.bool(), reader.int()
         if done:
@@ -208,11 +215,12 @@ class Closed(Exception):
 class Session:
     """A connection and its session."""
 
-    def __init__(self, address, timeout=30_000, resume=(0, b"\x00" * 16), last_zxid=0):
+    def __init__(self, address: str, timeout: int = 30_000, resume: tuple[int, bytes | None] = (0, bytes(16)), last_zxid: int = 0) -> None:
         host, port = address.rsplit(":", 1)
         self.socket = socket.create_connection((host, int(port)), timeout=60)
         self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        self.events, self.xid = [], 0
+        self.events: list[Event] = []
+        self.xid = 0
         hello = Writer().int(0).long(last_zxid).int(timeout).long(resume[0]).buffer(resume[1]).bool(False)
         self.send(hello.bytes())
         reader = Reader(self.receive())
@@ -220,14 +228,14 @@ class Session:
         self.read_only = reader.bool()
         self.trailing = reader.rest()
 
-    def send(self, payload):
+    def send(self, payload: bytes) -> None:
         self.socket.sendall(struct.pack(">i", len(payload)) + payload)
 
-    def receive(self):
+    def receive(self) -> bytes:
         head = self._exactly(4)
         return self._exactly(struct.unpack(">i", head)[0])
 
-    def _exactly(self, size):
+    def _exactly(self, size: int) -> bytes:
         parts = []
         while size:
             try:
@@ -240,7 +248,7 @@ class Session:
             size -= len(part)
         return b"".join(parts)
 
-    def _answer(self, xid, read):
+    def _answer(self, xid: int, read: Callable[[Reader], Any]) -> Reply:
         while True:
             reader = Reader(self.receive())
             got, zxid, error = reader.int(), reader.long(), reader.int()
@@ -253,36 +261,57 @@ class Session:
             assert error != 0 or not left, f"the answer has {len(left)} extra bytes: {left!r}"
             return Reply(zxid, error, body)
 
-    def call(self, name, *arguments):
+    def call(self, name: str, *arguments: Any) -> Reply:
         """Sends a request and waits for the answer. Events that arrive before it are added to `events`."""
         number, write, read = OPERATIONS[name]
         self.xid += 1
         self.send(struct.pack(">ii", self.xid, number) + write(*arguments))
         return self._answer(self.xid, read)
 
-    def raw(self, number, record=b""):
+    def pipeline(self, requests: Iterable[Operation], window: int = 500) -> list[Reply]:
+        """Sends many requests, with up to `window` in flight. Returns the answers."""
+        replies = []
+        waiting: deque[tuple[int, Callable[[Reader], Any]]] = deque()
+        for name, *arguments in requests:
+            number, write, read = OPERATIONS[name]
+            self.xid += 1
+            self.send(struct.pack(">ii", self.xid, number) + write(*arguments))
+            waiting.append((self.xid, read))
+            if len(waiting) >= window:
+                replies.append(self._answer(*waiting.popleft()))
+        return replies + [self._answer(*each) for each in waiting]
+
+    def raw(self, number: int, record: bytes = b"") -> Reply:
         """Sends any bytes as a request with any number. Does not decode the body of the answer."""
         self.xid += 1
         self.send(struct.pack(">ii", self.xid, number) + record)
         return self._answer(self.xid, lambda reader: (reader.rest(),))
 
-    def auth(self, scheme, credentials):
+    def auth(self, scheme: str, credentials: bytes) -> Reply:
         self.send(struct.pack(">ii", AUTH, 100) + Writer().int(0).string(scheme).buffer(credentials).bytes())
         return self._answer(AUTH, _nothing)
 
-    def set_watches(self, since, data=(), exist=(), child=(), persistent=None, recursive=()):
+    def set_watches(
+        self,
+        since: int,
+        data: Sequence[str] = (),
+        exist: Sequence[str] = (),
+        child: Sequence[str] = (),
+        persistent: Sequence[str] | None = None,
+        recursive: Sequence[str] = (),
+    ) -> Reply:
         record = Writer().long(since).strings(data).strings(exist).strings(child)
         if persistent is not None:
             record.strings(persistent).strings(recursive)
         self.send(struct.pack(">ii", SET_WATCHES, 101 if persistent is None else 105) + record.bytes())
         return self._answer(SET_WATCHES, _nothing)
 
-    def take_events(self):
+    def take_events(self) -> list[Event]:
         """Returns the events so far. Reads a node first, so that no event is still in flight."""
         # A ping would be slow: quorate answers it only after the leader has confirmed the session.
         self.call("exists", "/", False)
         events, self.events = self.events, []
         return events
 
-    def drop(self):
+    def drop(self) -> None:
         self.socket.close()

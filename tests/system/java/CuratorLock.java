@@ -13,7 +13,7 @@ import org.apache.curator.retry.RetryForever;
 import org.apache.zookeeper.CreateMode;
 
 /**
- * Uses one of Curator's recipes for shared_lock.py and shared_paths.py: {@code SERVERS PATH [lock|read|write|lead|rations]}. Each line of the
+ * Uses one of Curator's recipes, for test_shared_*.py: {@code SERVERS PATH [lock|read|write|lead|rations]}. Each line of the
  * input is a command, and is answered with {@code true} or {@code false}.
  */
 public class CuratorLock {
