@@ -13,11 +13,11 @@ may_skip() {
     return $status
 }
 
-# system_tests NAME [OPTION…]: runs tests/system/test_NAME.py, and notes the name of each skipped test, with the reason.
-system_tests() {
+# deployment_tests NAME [OPTION…]: runs tests/deployments/test_NAME.py, and notes the name of each skipped test, with the reason.
+deployment_tests() {
     local output status=0 test
     output=$(mktemp)
-    step .ci/pytest "tests/system/test_$1.py" "${@:2}" | tee "$output" || status=$?
+    step .ci/pytest "tests/deployments/test_$1.py" "${@:2}" | tee "$output" || status=$?
     while read -r test; do
         skip "$test"
     done < <(sed -nE 's/^SKIPPED [^ ]*(test_[a-z_]*\.py[^[ ]*).* - (Skipped: )?(.*)/\1 (\3)/p' "$output" | sort -u)
@@ -30,7 +30,7 @@ long_tests() { step cargo long-tests --locked "$@"; }
 # Builds target/debug/quorate and target/debug/examples/. After the stage `long_tests`, nothing is left to build.
 need_programs() { long_tests --no-run --quiet; }
 
-# Builds target/debug/NAME from tests/tools or tests/schedules. With a test, cargo chooses the features of the tests, and so reuses their libraries.
+# Builds target/debug/NAME from tests/tools or tests/protocol. With a test, cargo chooses the features of the tests, and so reuses their libraries.
 need_tool() {
     step cargo optimised build --profile test --workspace --exclude=quorate{,-worlds} --all-features --locked --bin "$1" --test mounted
 }

@@ -61,7 +61,7 @@ need_kazoo_python() {
     step "$kazoo_python" -m pip install --quiet --disable-pip-version-check kazoo==2.11.0 objgraph pyjks 'pyopenssl<24' pytest
 }
 
-# Installs what tests/system/harness/java.py needs.
+# Installs what tests/deployments/harness/java.py needs.
 need_java() {
     need_debian_program javac default-jdk-headless
     need_debian_program /usr/share/zookeeper/bin/zkCli.sh zookeeper

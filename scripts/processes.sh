@@ -14,4 +14,4 @@ if [[ " $* " != *" --program "* ]]; then
     cargo build --manifest-path "$root/Cargo.toml" --target-dir "$root/target" -p quorate-server --locked
     set -- --program "$root/target/debug/quorate" "$@"
 fi
-exec cargo run --manifest-path "$root/tests/processes/Cargo.toml" --bin faults --locked -- --keep "$root/target/failed-runs" "$@"
+exec cargo run --manifest-path "$root/tests/consistency/Cargo.toml" --bin faults --locked -- --keep "$root/target/failed-runs" "$@"

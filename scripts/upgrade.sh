@@ -5,4 +5,4 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 
 old=$(scripts/build-release.sh)
-.ci/pytest tests/system/test_{upgrade_binary,shared_paths,shared_rations,upgrade_embedded,upgrade_replicas}.py --old-programs "$old" --no-skips
+.ci/pytest tests/deployments/test_{upgrade_binary,shared_paths,shared_rations,upgrade_embedded,upgrade_replicas}.py --old-programs "$old" --no-skips

@@ -34,7 +34,7 @@ stage_benches() {
 stage_load_tools() {
     need_debian_program openssl openssl
     need_programs
-    system_tests backup_cost
-    system_tests overload
-    system_tests expensive_requests
+    deployment_tests backup_cost
+    deployment_tests overload
+    deployment_tests expensive_requests
 }

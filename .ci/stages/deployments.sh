@@ -22,16 +22,16 @@ stage_deploy() {
     need_debian_program promtool prometheus
     need_debian_program systemd-analyze systemd
     can_build_image && has promtool systemd-analyze || { skip 'the image and the chart (need root, python3, buildah, promtool and systemd)'; return; }
-    step promtool test rules tests/system/alerts_test.yaml
+    step promtool test rules tests/deployments/alerts_test.yaml
     need_image
     sed "s|/usr/local/bin|$PWD/target/image|" deploy/quorate.service >target/quorate.service
     step systemd-analyze verify target/quorate.service
     command -v helm >/dev/null || { skip 'the chart (needs helm)'; return; }
     step helm lint --strict deploy/chart
-    system_tests chart --image quorate:ci
+    deployment_tests chart --image quorate:ci
 }
 
-# Installs what tests/system/harness/deployments.py needs.
+# Installs what tests/deployments/harness/deployments.py needs.
 need_deployments() {
     need_programs
     need_debian_program ip iproute2
@@ -45,7 +45,7 @@ stage_alerts() {
     need_tool work_service
     need_debian_program promtool prometheus
     need_debian_program openssl openssl
-    system_tests alerts
+    deployment_tests alerts
 }
 
 # the admin pages of the binary and of a service, in a browser
@@ -53,14 +53,14 @@ stage_admin_page() {
     need_deployments
     need_tool work_service
     need_debian_program chromium chromium
-    system_tests admin_page
-    system_tests work_page
+    deployment_tests admin_page
+    deployment_tests work_page
 }
 
 # a restore from volume snapshots, a rescue from a read-only volume, and IPv4 with bindv6only
 stage_volumes() {
     need_deployments
-    system_tests volumes
+    deployment_tests volumes
 }
 
 # the chart on Kubernetes' API server and controllers, with Prometheus: scaling, a restore, an import, alerts; the manifest of an embedded service
@@ -71,7 +71,7 @@ stage_kubernetes() {
     need_conda_program kube-apiserver kubernetes-server 1.34.3
     # Debian's build cannot discover pods.
     need_conda_program prometheus prometheus 2.34.0
-    system_tests kubernetes_chart --image quorate:ci
+    deployment_tests kubernetes_chart --image quorate:ci
     need_programs
-    system_tests kubernetes_service
+    deployment_tests kubernetes_service
 }

@@ -25,7 +25,7 @@ stage_python() {
     while read -r file; do
         # Tests need no annotations, but their harness does.
         case $file in
-        tests/system/harness/* | tests/system/conftest.py) strict=--disallow-untyped-defs ;;
+        tests/deployments/harness/* | tests/deployments/conftest.py) strict=--disallow-untyped-defs ;;
         tests/* | */tests/*) strict= ;;
         *) strict=--disallow-untyped-defs ;;
         esac

@@ -36,7 +36,7 @@ stage_soak() {
     need_tool soak
     need_python
     soak target/debug/soak 5
-    system_tests fresh_worlds
+    deployment_tests fresh_worlds
 }
 
 # four times as many worlds, which must reach every point of coverage; the crash sweep

@@ -122,7 +122,7 @@ fn write(dir: &Path) {
 
 #[test]
 fn data_of_every_release_is_opened_with_its_content() {
-    let directories = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/directories");
+    let directories = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/releases/directories");
     if std::env::var_os("QUORATE_WRITE_DIRECTORY").is_some() {
         write(&directories.join(env!("CARGO_PKG_VERSION")));
     }

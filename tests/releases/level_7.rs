@@ -39,7 +39,7 @@ impl<const FACTOR: u64> Machine for Points<FACTOR> {
 }
 
 fn fixture() -> PathBuf {
-    Path::new(ROOT).join("tests/formats/level-7")
+    Path::new(ROOT).join("tests/releases/level_7")
 }
 
 async fn start<const FACTOR: u64>(place: &Place) -> Result<Server, StartError> {

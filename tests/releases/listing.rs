@@ -7,8 +7,8 @@ use quorate::{AclEntry, Client};
 
 /// Returns the folder of each release. `root` is the root of the repository.
 pub(crate) fn releases(root: impl AsRef<Path>) -> Vec<PathBuf> {
-    let entries = fs::read_dir(root.as_ref().join("tests/releases")).unwrap();
-    let releases: Vec<_> = entries.map(|entry| entry.unwrap().path()).filter(|path| path.is_dir()).collect();
+    let entries = fs::read_dir(root.as_ref().join("tests/releases/fixtures")).unwrap();
+    let releases: Vec<_> = entries.map(|entry| entry.unwrap().path()).collect();
     assert!(releases.len() >= 2, "the fixtures of a release are missing: {releases:?}");
     releases
 }
@@ -48,7 +48,7 @@ pub(crate) async fn assert_restored_nodes(client: &Client, fixture: &Path) {
     assert_eq!(found, lasting.into_iter().map(comparable).collect::<Vec<_>>(), "{}", fixture.display());
 }
 
-/// Returns a line for each node, as `tests/system/test_release_fixtures.py` does.
+/// Returns a line for each node, as `tests/deployments/test_release_fixtures.py` does.
 async fn list_nodes(client: &Client) -> Vec<String> {
     client.add_auth("digest", "owner:secret").await.unwrap();
     client.sync().await.unwrap();

@@ -1,5 +1,5 @@
-//! Opens what the program of each release has stored. `tests/system/test_release_fixtures.py` writes and describes the fixtures.
-//! `tests/slow/replicas.rs` opens those of replicas with seeds.
+//! Opens what the program of each release has stored. `tests/deployments/test_release_fixtures.py` writes and describes the fixtures.
+//! `tests/releases/replicas.rs` opens those of replicas with seeds.
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
 
 #[cfg(target_os = "linux")]

@@ -1,5 +1,5 @@
 //! Embedded servers in this process, and their directories. Their streams are in memory, so the addresses in a fixture lead nowhere.
-//! `tests/slow` uses this file too.
+//! `optimised.rs` uses this file too.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -83,7 +83,12 @@ pub(crate) fn fixtures(name: &str) -> Vec<PathBuf> {
 
 /// Returns where to write the fixture with this name, if the environment asks for the fixtures of this release.
 pub(crate) fn new_fixture(name: &str) -> Option<PathBuf> {
-    Some(Path::new(ROOT).join("tests/releases").join(env::var_os("QUORATE_WRITE_RELEASE")?).join(name))
+    Some(
+        Path::new(ROOT)
+            .join("tests/releases/fixtures")
+            .join(env::var_os("QUORATE_WRITE_RELEASE")?)
+            .join(name),
+    )
 }
 
 /// Writes until the server has saved a snapshot with all earlier writes.

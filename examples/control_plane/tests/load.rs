@@ -1,4 +1,4 @@
-//! Puts the replicas at the given addresses under load, for `tests/system/test_control_plane.py`.
+//! Puts the replicas at the given addresses under load, for `tests/deployments/test_control_plane.py`.
 //!
 //! Answers each line of input with its counts. The line `pause` stops the writers, `write` starts them, and `forget` empties the ledger.
 

@@ -1,6 +1,6 @@
 //! `quorate shell`: the commands, options and output formats of ZooKeeper's zkCli, without a JVM. Works with quorate and with ZooKeeper.
 //!
-//! The output formats are those of zkCli 3.8, because scripts read them; `tests/system/test_zkcli.py` compares the output
+//! The output formats are those of zkCli 3.8, because scripts read them; `tests/deployments/test_zkcli.py` compares the output
 //! of both shells. Where zkCli ends with a Java stack trace, this shell prints an error message and continues.
 
 pub(crate) mod acl_text;

@@ -1,4 +1,4 @@
-//! Who gets in at the ports of a server. `logins.rs` has SASL, and `tests/system/test_protections.py` compares with ZooKeeper.
+//! Who gets in at the ports of a server. `logins.rs` has SASL, and `tests/deployments/test_protections.py` compares with ZooKeeper.
 
 use std::fs;
 use std::net::TcpStream;

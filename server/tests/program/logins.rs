@@ -1,4 +1,4 @@
-//! Which JAAS files and keytabs a server accepts. `tests/system/test_logins.py` has the tickets of a real KDC.
+//! Which JAAS files and keytabs a server accepts. `tests/deployments/test_logins.py` has the tickets of a real KDC.
 
 use std::fs;
 use std::path::Path;

@@ -1,4 +1,4 @@
-//! Runs the program on what each release has stored. `tests/releases/` has the fixtures.
+//! Runs the program on what each release has stored. `tests/releases/fixtures` has the fixtures.
 
 #[path = "../../../tests/releases/listing.rs"]
 mod listing;

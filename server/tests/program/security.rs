@@ -1,4 +1,4 @@
-//! Log-ins and the audit log. `tests/system/test_logins.py` has what needs Java or a KDC.
+//! Log-ins and the audit log. `tests/deployments/test_logins.py` has what needs Java or a KDC.
 
 use std::fs;
 use std::path::Path;

@@ -22,7 +22,7 @@ struct Exchange {
 
 #[tokio::test]
 async fn shell_output_matches_the_recording_of_zkcli() {
-    let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/system/zkcli-3.8.0.transcript");
+    let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/deployments/zkcli-3.8.0.transcript");
     let recorded = parse_exchanges(&fs::read_to_string(file).unwrap());
     assert!(recorded.len() > 150, "{}", recorded.len());
 

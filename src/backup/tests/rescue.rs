@@ -48,7 +48,7 @@ fn stopped_server_is_rescued_without_its_ids_and_left_unchanged() {
     assert_eq!(restored_nodes(&dir, &servers), [true; 3]);
 }
 
-/// File permissions do not restrict root. So this checks how the files are opened, and `tests/system/test_volumes.py` uses a real mount.
+/// File permissions do not restrict root. So this checks how the files are opened, and `tests/deployments/test_volumes.py` uses a real mount.
 #[test]
 fn view_for_a_rescue_opens_no_file_for_writing_and_respects_the_lock() {
     let dir = TempDir::new();

@@ -1,4 +1,4 @@
-//! The directories, addresses and settings of an ensemble. `tests/slow` uses this file too.
+//! The directories, addresses and settings of an ensemble. `../optimised` uses this file too.
 
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};

@@ -1,4 +1,4 @@
-//! The data for the page's tree, lists and ensemble. `tests/system/test_admin_page.py` has the page itself.
+//! The data for the page's tree, lists and ensemble. `tests/deployments/test_admin_page.py` has the page itself.
 
 use std::time::Duration;
 

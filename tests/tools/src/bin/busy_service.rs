@@ -1,6 +1,6 @@
 //! A replica with twelve shards, whose runtime can be overloaded: `busy_service tcp|http DIR ADDRESS SEED…`.
 //!
-//! `tests/system/test_busy_hosts.py` runs it. It answers each line of input with its state. The line `busy` also starts 300 tasks that
+//! `tests/deployments/test_busy_hosts.py` runs it. It answers each line of input with its state. The line `busy` also starts 300 tasks that
 //! each keep a thread for 5 ms at a time, and `hang` blocks all threads for good.
 
 #![expect(clippy::disallowed_methods, reason = "this program blocks its threads on purpose")]

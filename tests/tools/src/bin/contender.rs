@@ -1,4 +1,4 @@
-//! Uses one recipe at one path, for `tests/system/test_shared_paths.py`: `contender SERVERS PATH RECIPE`.
+//! Uses one recipe at one path, for `tests/deployments/test_shared_paths.py`: `contender SERVERS PATH RECIPE`.
 //!
 //! Each line of the input is a command, and is answered with a line. `scripts/build-release.sh` builds this program with the last
 //! release too, so it uses only what both have.

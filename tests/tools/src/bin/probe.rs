@@ -1,4 +1,4 @@
-//! Clients that check an ensemble from outside. `tests/system/test_replicas.py` runs them while it starts and ends replicas.
+//! Clients that check an ensemble from outside. `tests/deployments/test_replicas.py` runs them while it starts and ends replicas.
 
 use std::error::Error;
 use std::time::Duration;

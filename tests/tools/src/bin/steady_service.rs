@@ -1,6 +1,6 @@
 //! A replica that prints when each item and each run begins and ends: `steady_service ADDRESS SEED…`.
 //!
-//! `tests/system/test_rollout.py` runs it. It reads `secret` from the current directory. A PUT to `/jobs/NAME` adds an item for the
+//! `tests/deployments/test_rollout.py` runs it. It reads `secret` from the current directory. A PUT to `/jobs/NAME` adds an item for the
 //! consumers of all replicas. Each second, a periodic job adds one for a consumer inside a different job.
 
 use std::time::{Duration, SystemTime};

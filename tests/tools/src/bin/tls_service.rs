@@ -1,6 +1,6 @@
 //! A replica with mutual TLS and twelve shards, which save their work when they move: `tls_service DIR LISTEN ADDRESS SEED…`.
 //!
-//! `test_service_life.py` and `test_alerts.py` in `tests/system` run it. It reads `authority.crt`, `own.crt` and `own.key` from the
+//! `test_service_life.py` and `test_alerts.py` in `tests/deployments` run it. It reads `authority.crt`, `own.crt` and `own.key` from the
 //! current directory, and answers each line of input with one line:
 //!
 //! * `shards` returns the number of its shards, if the replica is ready.

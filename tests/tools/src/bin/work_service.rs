@@ -1,6 +1,6 @@
 //! A replica with jobs, shards, a queue and locks, whose troubles can be switched on: `work_service ADDRESS SEED…`.
 //!
-//! `test_alerts.py` and `test_work_page.py` in `tests/system` run it. It reads `secret` from the current directory, and accepts these
+//! `test_alerts.py` and `test_work_page.py` in `tests/deployments` run it. It reads `secret` from the current directory, and accepts these
 //! PUTs:
 //!
 //! * `/nodes/PATH` writes a node. The node `/troubles` has the [`Troubles`] as JSON.

@@ -1,4 +1,4 @@
-//! Tickets that no KDC would issue. `tests/system/test_logins.py` uses a real KDC and ZooKeeper's Java client.
+//! Tickets that no KDC would issue. `tests/deployments/test_logins.py` uses a real KDC and ZooKeeper's Java client.
 
 use std::time::Duration;
 

@@ -1,5 +1,5 @@
 //! Tests without servers. `founding` runs several autopilots on a network with random delays; the others need no network.
-//! `tests/simulation/hosts` has the tests with servers.
+//! `tests/faults/hosts` has the tests with servers.
 
 mod exits;
 mod formats;

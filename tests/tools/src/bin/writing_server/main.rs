@@ -1,4 +1,4 @@
-//! An embedded server that keeps writing, for `tests/system/test_upgrade_embedded.py`: `writing_server KIND DIR ID ID=ADDRESS…`.
+//! An embedded server that keeps writing, for `tests/deployments/test_upgrade_embedded.py`: `writing_server KIND DIR ID ID=ADDRESS…`.
 //! The kind is `members`, `custom` for `members` on a custom transport, or `seeds`. Each write goes to the tree and to a machine.
 //!
 //! It prints `acknowledged NAME` for each write. It answers each line of its input with `answer TEXT`, and stops at the end of the

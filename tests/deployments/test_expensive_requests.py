@@ -1,6 +1,6 @@
 """Sends the most expensive requests to servers with very many nodes, and measures how long the writes of other clients wait.
 
-    .ci/pytest tests/system/test_expensive_requests.py --programs target/release --long -s --requests lists,counts
+    .ci/pytest tests/deployments/test_expensive_requests.py --programs target/release --long -s --requests lists,counts
 
 As in `test_overload.py`, no figure makes the test fail, and a run without `--long` only shows that this tool works.
 """

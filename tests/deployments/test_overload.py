@@ -1,6 +1,6 @@
 """Overloads one of three servers, and measures how long the writes of other clients wait meanwhile.
 
-    .ci/pytest tests/system/test_overload.py --programs target/release --long -s -k flood
+    .ci/pytest tests/deployments/test_overload.py --programs target/release --long -s -k flood
 
 A test fails only if the load cannot be set up, or if a server executes no writes, exits, is not serving afterwards, or stays ready
 with a hung disk. The times depend on the machine. Without `--long`, a short run with a small load only shows that this tool works.

@@ -13,7 +13,7 @@ def test_all_pass_as_with_zookeeper(sandbox, pytestconfig, settings):
     python = pytestconfig.option.kazoo_python
     if not python:
         pytest.skip("needs --kazoo-python")
-    env = {"PROGRAMS": str(sandbox.programs), "SETTINGS": settings, "PYTHONPATH": str(ROOT / "tests/system"), "TMPDIR": str(sandbox.folder)}
+    env = {"PROGRAMS": str(sandbox.programs), "SETTINGS": settings, "PYTHONPATH": str(ROOT / "tests/deployments"), "TMPDIR": str(sandbox.folder)}
     # The plug-in starts the servers; the suite only requires that a class path is set.
     env |= {"ZOOKEEPER_VERSION": "3.8.0", "ZOOKEEPER_CLASSPATH": "none", "ZOOKEEPER_PORT_OFFSET": "24000"}
     options = ["-q", "--tb=short", "-p", "no:cacheprovider", "-p", "kazoo_plugin", "--pyargs", "kazoo.tests"]

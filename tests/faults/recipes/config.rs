@@ -122,9 +122,9 @@ fn panic_in_decoding_is_a_mistake_of_the_data() {
         let client = world.client();
         let (_, mut changes) = Config::open(&client, "/n", Positive).await.unwrap();
         client.put("/n", "0").await.unwrap();
-        assert_matches!(changes.next().await, Some(Err(RecipeError::Undecodable { .. })));
+        assert!(matches!(changes.next().await, Some(Err(RecipeError::Undecodable { .. }))));
         client.put("/n", "1").await.unwrap();
-        assert_matches!(changes.next().await, Some(Ok(_)));
+        assert!(matches!(changes.next().await, Some(Ok(_))));
     });
 }
 

@@ -19,7 +19,7 @@ use super::support::{self, Driver, zxid};
 const LIBRARY: &str = "directories/e7dac91";
 /// Written through `Storage` alone: the entries 1.1 to 1.12, of which the first four are purged, a snapshot at 1.6, and a
 /// snapshot of another history.
-const OWN_PAYLOADS: &str = "releases/e7dac91/own-payloads";
+const OWN_PAYLOADS: &str = "fixtures/e7dac91/own-payloads";
 /// The length of each record in [`OWN_PAYLOADS`].
 const RECORD_LEN: usize = 744;
 /// The segment of [`OWN_PAYLOADS`] with the entries 1.9 to 1.12.
@@ -40,7 +40,7 @@ fn options() -> FileStorageOptions {
 }
 
 fn fixture(folder: &str) -> Files {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(folder);
+    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../releases").join(folder);
     let files = fs::read_dir(folder).unwrap().map(Result::unwrap);
     let files = files.map(|file| (file.file_name().into_string().unwrap(), fs::read(file.path()).unwrap()));
     files.filter(|(name, _)| name != "nodes.txt").collect()
@@ -185,7 +185,7 @@ fn replayed_digest(config: &PeerConfig, log: &Files, zxid: Zxid) -> u64 {
 fn each_snapshot_has_the_state_that_the_entries_before_it_give() {
     let server = ServerId::new(1);
     let config = PeerConfig::new(ClusterId::new(1), server, Ensemble::majority([server]), [0; 32]);
-    for folder in [LIBRARY, "releases/e7dac91/ensemble/follower"] {
+    for folder in [LIBRARY, "fixtures/e7dac91/ensemble/follower"] {
         let (snapshots, log): (Files, Files) =
             fixture(folder).into_iter().partition(|(name, _)| name.starts_with("snapshot-"));
         assert!(snapshots.len() >= 3, "{folder}");
@@ -210,7 +210,7 @@ fn each_snapshot_has_the_state_that_the_entries_before_it_give() {
 fn only_entries_that_a_leader_had_applied_count_as_committed() {
     let options = FileStorageOptions { server: ServerId::new(2), ..options() };
     let Content { recovered, entries, .. } =
-        open_with(&disk_with(&fixture("releases/e7dac91/ensemble/leader")), options).unwrap();
+        open_with(&disk_with(&fixture("fixtures/e7dac91/ensemble/leader")), options).unwrap();
     let (tail, committed) = entries.split_last().unwrap();
     assert_eq!((recovered.committed, recovered.log), (committed.last().unwrap().zxid, vec![tail.clone()]));
 }
@@ -297,7 +297,7 @@ fn log_without_other_files_is_not_taken_for_an_empty_directory() {
 
 #[test]
 fn data_of_another_server_is_refused() {
-    assert_matches!(refusal(&fixture("releases/e7dac91/ensemble/stale")), StorageError::WrongOwner { .. });
+    assert_matches!(refusal(&fixture("fixtures/e7dac91/ensemble/stale")), StorageError::WrongOwner { .. });
 }
 
 #[test]

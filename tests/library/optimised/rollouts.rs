@@ -1,6 +1,6 @@
 //! Rolls out releases to three processes, each of which sends the commands of its own release all the time.
 
-#[path = "../library/machines/place.rs"]
+#[path = "../machines/place.rs"]
 mod place;
 
 use std::collections::BTreeMap;

@@ -1,7 +1,7 @@
 //! Runs three ZooKeeper clients in Rust against an ensemble of three real `quorate server` processes.
 //!
 //! ```text
-//! cargo run --manifest-path tests/processes/Cargo.toml --bin clients -- --program target/debug/quorate [--kills 2]
+//! cargo run --manifest-path tests/consistency/Cargo.toml --bin clients -- --program target/debug/quorate [--kills 2]
 //! ```
 //!
 //! The clients are `zookeeper-client`, `zookeeper-async` and `tokio-zookeeper` from crates.io. The steps use everything that

@@ -1,4 +1,4 @@
-//! A few simulated worlds that are quick without optimisation. `tests/simulation/` has the others.
+//! A few simulated worlds that are quick without optimisation. `tests/faults/` has the others.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use std::time::Duration;

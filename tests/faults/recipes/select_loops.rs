@@ -6,7 +6,7 @@ use futures::FutureExt as _;
 
 use quorate::peer::Limits;
 use quorate::recipes::{Group, Leadership, Lock, Loss, MultiLock, Queue};
-use quorate_sim::{SimServer, World, WorldConfig};
+use quorate_sim::{World, WorldConfig};
 
 use super::support::{SEEDS, TIMEOUT, assert_nothing_left, check, check_with, options, watched_paths};
 

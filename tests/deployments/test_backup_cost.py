@@ -1,6 +1,6 @@
 """Measures what backups of a large ensemble cost its clients, and how long a restore takes.
 
-    .ci/pytest tests/system/test_backup_cost.py --programs target/release --long -s
+    .ci/pytest tests/deployments/test_backup_cost.py --programs target/release --long -s
 
 Three servers on this machine execute small writes at a fixed rate. Each round measures their latency for a while without a backup, and then
 during one. All figures depend on the machine; the ratio counts. Without `--long`, a short run only shows that this tool works.

@@ -1,6 +1,6 @@
 """Writes the fixtures of a release with that release's program. The tests of every later release open them.
 
-    .ci/pytest tests/system/test_release_fixtures.py --long --output tests/releases/COMMIT
+    .ci/pytest tests/deployments/test_release_fixtures.py --long --output tests/releases/fixtures/COMMIT
 
 * `standalone/`: the snapshots (`data`) and the log (`log`) of a server that was killed.
 * `ensemble/`: three servers that were killed. `stale` led the first epoch, and has an entry that was never committed. `leader` led the

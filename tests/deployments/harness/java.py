@@ -7,7 +7,7 @@ from pathlib import Path
 from harness.sandbox import ROOT, needs, run, sh, write
 from harness.servers import Server
 
-SOURCES = ROOT / "tests/system/java"
+SOURCES = ROOT / "tests/deployments/java"
 ZKCLI = "/usr/share/zookeeper/bin/zkCli.sh"
 ZOOKEEPER_JAR = "/usr/share/java/zookeeper.jar"
 CURATOR_JAR = "/usr/share/java/curator-recipes.jar"
