@@ -2,15 +2,16 @@
 
 import asyncio
 import shutil
-import subprocess
 import sys
 import tempfile
-from collections.abc import AsyncIterator, Iterator
-from contextlib import ExitStack, asynccontextmanager, closing, contextmanager, suppress
+from collections.abc import AsyncIterator
+from contextlib import ExitStack, asynccontextmanager, closing, suppress
 from pathlib import Path
 
 import network
-from clients import FAILURES
+from clients import FAILURES, PORT
+from harness.sandbox import Process, Sandbox
+from harness.servers import Server
 from systems import System
 
 # Seconds for what a healthy ensemble does at once. Long enough for a busy machine.
@@ -24,7 +25,7 @@ class Failed(Exception):
 class Ensemble:
     def __init__(self, system: System) -> None:
         self.system = system
-        self.processes: dict[int, subprocess.Popen[bytes]] = {}
+        self.processes: dict[int, Process] = {}
 
     def check_processes(self) -> None:
         for server, process in self.processes.items():
@@ -48,17 +49,12 @@ class Ensemble:
                     await asyncio.sleep(0.1)
 
 
-@contextmanager
-def server_process(system: System, server: int, folder: Path, prefix: list[str]) -> Iterator[subprocess.Popen[bytes]]:
-    """Starts a server. Afterwards, kills the server and removes its data."""
-    with tempfile.TemporaryDirectory(dir=folder) as home, open(folder / f"{server}.log", "wb") as log:
-        # Linux shares the CPUs among sessions, so each server gets a share of its own.
-        process = subprocess.Popen([*prefix, *system.configure(Path(home), server)], stdout=log, stderr=log, start_new_session=True)
-        try:
-            yield process
-        finally:
-            process.kill()
-            process.wait()
+def new_server(sandbox: Sandbox, number: int, prefix: list[str]) -> Server:
+    server = Server(sandbox, number, host=network.address(number))
+    server.client, server.quorum, server.election = PORT, 2888, 3888
+    server.prefix, server.own_cpu_share = prefix, True
+    server.home.mkdir()
+    return server
 
 
 @asynccontextmanager
@@ -72,9 +68,12 @@ async def running(system: System, offload: bool = False, wrappers: dict[int, lis
     try:
         with ExitStack() as cleanup:
             prefixes = {server: cleanup.enter_context(network.namespace(server, offload)) for server in network.SERVERS}
-            for server, prefix in prefixes.items():
-                wrapper = (wrappers or {}).get(server, [])
-                ensemble.processes[server] = cleanup.enter_context(server_process(system, server, folder, prefix + wrapper))
+            sandbox = Sandbox(folder, programs=Path())
+            servers = [new_server(sandbox, number, prefix + (wrappers or {}).get(number, [])) for number, prefix in prefixes.items()]
+            for each in servers:
+                cleanup.callback(shutil.rmtree, each.home)
+            cleanup.callback(sandbox.close)
+            ensemble.processes = {each.id: system.start(each, servers) for each in servers}
             for server in network.SERVERS:
                 await ensemble.create_key(server)
             yield ensemble

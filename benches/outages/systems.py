@@ -7,7 +7,9 @@ from abc import ABC, abstractmethod
 from pathlib import Path
 
 from clients import PORT, SESSION_TIMEOUT_MS, Client, EtcdClient, ZooKeeperClient, exchange, post
-from network import SERVERS, address
+from harness.sandbox import Process
+from harness.servers import Server
+from network import address
 
 ZOOKEEPER_JAR = "/usr/share/java/zookeeper.jar"
 LOGGER_JAR = "/usr/share/java/slf4j-simple.jar"
@@ -15,7 +17,6 @@ ZOO_CFG = f"""\
 tickTime=200
 syncLimit=5
 initLimit=10
-clientPort={PORT}
 maxSessionTimeout={SESSION_TIMEOUT_MS}
 maxClientCnxns=0
 admin.enableServer=false
@@ -35,8 +36,8 @@ class System(ABC):
         return f"{self.name} {number[0] if number else '(unknown version)'}"
 
     @abstractmethod
-    def configure(self, home: Path, server: int) -> list[str]:
-        """Writes the server's configuration into `home`. Returns the command that starts the server."""
+    def start(self, server: Server, members: list[Server]) -> Process:
+        """Configures and starts one of the members."""
 
     @abstractmethod
     def client(self, server: int) -> Client: ...
@@ -48,15 +49,7 @@ class System(ABC):
 class ZooKeeperLike(System):
     """A system with ZooKeeper's configuration and client protocol."""
 
-    server_command: list[str]
     settings = ZOO_CFG
-
-    def configure(self, home: Path, server: int) -> list[str]:
-        (home / "data").mkdir()
-        (home / "data/myid").write_text(f"{server}\n")
-        members = "".join(f"server.{member}={address(member)}:2888:3888\n" for member in SERVERS)
-        (home / "zoo.cfg").write_text(f"{self.settings}dataDir={home / 'data'}\n{members}")
-        return [*self.server_command, str(home / "zoo.cfg")]
 
     def client(self, server: int) -> ZooKeeperClient:
         return ZooKeeperClient(address(server), f"/{server}")
@@ -71,10 +64,15 @@ class Quorate(ZooKeeperLike):
 
     def __init__(self, program: str, setting: str | None = None) -> None:
         """Uses the binary `program`, and adds the line `setting` at all servers."""
-        self.server_command, self.version_command = [program, "server"], [program, "--version"]
+        self.program = Path(shutil.which(program) or program).absolute()
+        self.version_command = [str(self.program), "--version"]
         if setting:
             self.name += f" with `{setting}`"
             self.settings += f"{setting}\n"
+
+    def start(self, server: Server, members: list[Server]) -> Process:
+        server.configure(self.settings, [member.line() for member in members])
+        return server.start(self.program)
 
 
 class ZooKeeper(ZooKeeperLike):
@@ -82,18 +80,19 @@ class ZooKeeper(ZooKeeperLike):
 
     def __init__(self) -> None:
         # Without `-UsePerfData`, each killed JVM leaves a file behind.
-        java = ["java", "-XX:-UsePerfData", "-cp", f"{ZOOKEEPER_JAR}:{LOGGER_JAR}"]
-        self.server_command = [*java, "org.apache.zookeeper.server.quorum.QuorumPeerMain"]
-        self.version_command = [*java, "org.apache.zookeeper.Version"]
+        self.java = ["java", "-XX:-UsePerfData", "-cp", f"{ZOOKEEPER_JAR}:{LOGGER_JAR}"]
+        self.version_command = [*self.java, "org.apache.zookeeper.Version"]
 
     def is_installed(self) -> bool:
         return super().is_installed() and Path(ZOOKEEPER_JAR).exists()
 
-    def configure(self, home: Path, server: int) -> list[str]:
+    def start(self, server: Server, members: list[Server]) -> Process:
         # ZooKeeper looks up the names of its peers. The private network has no DNS, so a lookup could wait for its timeout.
-        (home / "hosts").write_text("".join(f"{address(member)} server{member}\n" for member in SERVERS))
-        java, *arguments = super().configure(home, server)
-        return [java, f"-Djdk.net.hosts.file={home / 'hosts'}", *arguments]
+        hosts = server.home / "hosts"
+        hosts.write_text("".join(f"{member.host} server{member.id}\n" for member in members))
+        server.configure(self.settings, [member.line() for member in members])
+        main = "org.apache.zookeeper.server.quorum.QuorumPeerMain"
+        return server.launch(*self.java, f"-Djdk.net.hosts.file={hosts}", main, server.config)
 
 
 class Etcd(System):
@@ -102,12 +101,12 @@ class Etcd(System):
     def __init__(self) -> None:
         self.version_command = ["etcd", "--version"]
 
-    def configure(self, home: Path, server: int) -> list[str]:
-        clients, peers = f"http://{address(server)}:{PORT}", f"http://{address(server)}:2380"
+    def start(self, server: Server, members: list[Server]) -> Process:
+        clients, peers = f"http://{server.host}:{PORT}", f"http://{server.host}:2380"
         options = {
-            "name": server,
-            "data-dir": home / "data",
-            "initial-cluster": ",".join(f"{member}=http://{address(member)}:2380" for member in SERVERS),
+            "name": server.id,
+            "data-dir": server.data,
+            "initial-cluster": ",".join(f"{member.id}=http://{member.host}:2380" for member in members),
             "listen-client-urls": clients,
             "advertise-client-urls": clients,
             "listen-peer-urls": peers,
@@ -117,7 +116,7 @@ class Etcd(System):
             "pre-vote": "true",
             "logger": "zap",
         }
-        return ["etcd", *(f"--{name}={value}" for name, value in options.items())]
+        return server.launch("etcd", *(f"--{name}={value}" for name, value in options.items()))
 
     def client(self, server: int) -> EtcdClient:
         return EtcdClient(address(server), f"/{server}")
