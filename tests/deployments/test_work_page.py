@@ -42,6 +42,7 @@ def test_page_shows_troubled_work_and_explains_the_move_of_a_job(sandbox, tabs, 
     page = tabs.open(pages[0])
     assert_shown(page, "problems", "/troubles", "cannot be decoded", addresses[2])
     if picture := pytestconfig.option.picture:
+        page.set_viewport_size({"width": 1200, "height": 1090})
         page.screenshot(path=picture)
 
     servers.put(0, "/refunds", MARKUP)
@@ -57,7 +58,7 @@ def test_page_shows_troubled_work_and_explains_the_move_of_a_job(sandbox, tabs, 
 
     for section, cause in [("jobs", "relay is unreachable"), ("shards", "row cannot be parsed"), ("queues", "invalid digit")]:
         pointer = page.locator(f"#{section} .pointer").first.inner_text()
-        replica, *terms = re.fullmatch("For the cause, search the log of (.*) for (.*) and (.*)", pointer).groups()
+        replica, *terms = re.fullmatch("For the cause, search the log of (.*?) for (.*) and (.*)", pointer).groups()
         lines = servers.log(addresses.index(replica)).splitlines()
         assert any(all(term in line for term in [*terms, cause]) for line in lines), pointer
     words = page.locator("#problems code").first.inner_text()
