@@ -18,7 +18,7 @@ pub enum Detail {
     /// Counts and sizes, plus lists of sessions and watches. The lists are built in several steps. Their memory use is
     /// proportional to their length.
     Lists,
-    /// Like `Lists`, but omits paths below a node that is not world-readable.
+    /// Like `Lists`, but omits paths below a node that is not world-readable, and ephemerals that are not world-readable themselves.
     PublicLists,
 }
 
@@ -118,6 +118,9 @@ impl Peer {
     pub fn list_more(&self, inspection: &mut Inspection, from: ListCursor) -> Option<ListCursor> {
         let ListCursor { place, is_public } = from;
         let is_shown = |path: &ZnodePath| !is_public || self.core.state.tree.is_public(path.as_str());
+        // The owner of a node is part of its `Stat`, which needs the same permission as the names of its children.
+        let is_owner_shown =
+            |path: &ZnodePath| !is_public || self.core.state.tree.is_public(&format!("{path}/"));
         let cost = |path: &ZnodePath| 1 + path.as_str().len() / BYTES_PER_ITEM;
         let mut place = Some(place);
         let mut left = PAGE;
@@ -143,7 +146,7 @@ impl Peer {
                     let (paths, next) = self.core.state.tree.ephemerals_page(session, after, left);
                     left = left.saturating_sub(paths.iter().map(cost).sum());
                     if let Some(report) = inspection.sessions.last_mut() {
-                        report.ephemerals.extend(paths.into_iter().filter(is_shown));
+                        report.ephemerals.extend(paths.into_iter().filter(is_owner_shown));
                     }
                     Some(next.map_or(ListPosition::Sessions(Some(session)), |next| {
                         ListPosition::Ephemerals(session, Some(next))

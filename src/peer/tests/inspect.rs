@@ -9,9 +9,10 @@ fn public_lists_omit_names_that_are_not_public() {
     let mut cluster = Cluster::running(1);
     let client = cluster.connect(sid(1));
     cluster.ask(client, Request::AddIdentity(Identity::new("digest", "ann:x"))).unwrap();
-    let acl = Acl::creator_only();
-    let closed = Write::Create { path: "/closed".into(), data: None, acl, mode: CreateMode::PERSISTENT };
-    cluster.ask(client, write(closed)).unwrap();
+    for (path, mode) in [("/closed", CreateMode::PERSISTENT), ("/own", CreateMode::EPHEMERAL)] {
+        let closed = Write::Create { path: path.into(), data: None, acl: Acl::creator_only(), mode };
+        cluster.ask(client, write(closed)).unwrap();
+    }
     for path in ["/open", "/closed/secret"] {
         cluster.ask(client, write(create(path, CreateMode::EPHEMERAL))).unwrap();
     }
@@ -27,7 +28,7 @@ fn public_lists_omit_names_that_are_not_public() {
         (texts(&inspection.sessions[0].ephemerals), texts(&inspection.watches[0].paths))
     };
     let (ephemerals, watches) = lists(Detail::Lists);
-    assert_eq!((ephemerals.len(), watches.len()), (2, 4));
+    assert_eq!((ephemerals.len(), watches.len()), (3, 4));
     let (ephemerals, watches) = lists(Detail::PublicLists);
     assert_eq!(ephemerals, ["/open"]);
     assert_eq!(watches, ["/closed", "/none/below", "/open"]);
