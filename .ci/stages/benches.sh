@@ -34,6 +34,7 @@ stage_benches() {
 stage_load_tools() {
     need_debian_program openssl openssl
     need_programs
+    deployment_tests admin_page_cost
     deployment_tests backup_cost
     deployment_tests overload
     deployment_tests expensive_requests
