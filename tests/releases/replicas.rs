@@ -114,6 +114,12 @@ async fn assert_continues(servers: Vec<Server>) {
     join_all(servers.into_iter().map(Server::stop)).await;
 }
 
+/// Each fixture waits for the session of its old owner to expire, so several run together. With all of them on one thread, the TLS
+/// handshakes of a slow machine time out, and their retries take minutes.
+async fn run_a_few_at_once(runs: impl Iterator<Item = impl Future<Output = ()>>) {
+    futures::stream::iter(runs).buffer_unordered(3).collect().await
+}
+
 #[tokio::test]
 async fn replicas_keep_their_ids_machine_and_shards_and_admit_another() {
     if let Some(out) = new_fixture("replicas") {
@@ -126,8 +132,7 @@ async fn replicas_keep_their_ids_machine_and_shards_and_admit_another() {
         servers.extend(start(&place, &[5]).await);
         assert_continues(servers).await;
     };
-    // Each fixture waits for the session of its old owner to expire, so all run at once.
-    join_all(fixtures("replicas").iter().map(|fixture| open(fixture))).await;
+    run_a_few_at_once(fixtures("replicas").iter().map(|fixture| open(fixture))).await;
 }
 
 #[tokio::test]
@@ -146,6 +151,8 @@ async fn voter_and_observer_are_rescued_with_their_machine_and_shards() {
         assert_continues(join_all([1, 2, 3].map(start)).await).await;
     };
     let fixtures = fixtures("replicas");
-    join_all(fixtures.iter().flat_map(|fixture| ["1", "4"].map(|name| rescue_and_found(fixture, name))))
-        .await;
+    run_a_few_at_once(
+        fixtures.iter().flat_map(|fixture| ["1", "4"].map(|name| rescue_and_found(fixture, name))),
+    )
+    .await;
 }
