@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Any
 
 # The servers start through the harness of the system tests.
-sys.path.append(str(Path(__file__).resolve().parents[2] / "tests/system"))
+sys.path.append(str(Path(__file__).resolve().parents[2] / "tests/deployments"))
 
 import elections
 import network

@@ -74,8 +74,7 @@ impl History {
         let mut tip = extent.tip;
         if let Some(start) = extent.start.filter(|start| *start > Zxid::ZERO && snapshot.is_none()) {
             let what = format!("the log starts at {start}, and there is no intact snapshot to start from");
-            maybe_lost =
-                Some(tolerate(Damage::new(snapshots.last().map_or("", |(_, name)| name), 0, what))?);
+            maybe_lost = Some(tolerate(Damage::new(snapshots.last().map_or("", |(_, name)| name), 0, what))?);
             snapshot = newest_intact(directory, |_| true)?;
             tip = Zxid::ZERO;
             committed = Zxid::ZERO;
