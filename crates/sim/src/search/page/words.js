@@ -153,6 +153,7 @@ const INVARIANTS = {
   VotesComeHome: 'After a calm minute, the votes must be spread over the zones, and be with the oldest members.',
   OneCopyStays: 'Of a replica and its clone, exactly one must stop.',
   SecondEnsembleIsReported: 'Two ensembles that reach each other must both report it.',
+  NoSilentLoss: 'A server with a corrupt file must serve all acknowledged writes, or refuse to start.',
   TooSlow: 'A healed quorum must elect a leader and commit within the given time.',
   Stalled: 'Virtual time must advance, but a task runs forever without waiting.',
   Deadlocked: 'Some task must always be able to continue.',
