@@ -193,7 +193,8 @@ impl BarrierMember {
             if let Some(place) = place.take_if(|_| !stays) {
                 place.leave().await?;
             }
-            match if stays { second } else { first } {
+            let awaited = if stays { second } else { first };
+            match awaited {
                 Some(next) if *next != own => wait_until_deleted(&barrier.client, next).await?,
                 _ => return Ok(()),
             }

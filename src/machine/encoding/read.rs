@@ -131,7 +131,10 @@ impl<'de> de::Deserializer<'de> for &mut Decoder<'de> {
 
     /// A type that reads through `serde_json::Value` takes every key as a text, as JSON has it.
     fn deserialize_str<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Invalid> {
-        let key = match if self.is_key { self.peek() } else { None } {
+        if !self.is_key {
+            return self.deserialize_any(visitor);
+        }
+        let key = match self.peek() {
             Some(Token::Unsigned(number)) => number.to_string(),
             Some(Token::Signed(number)) => number.to_string(),
             Some(Token::Bool(value)) => value.to_string(),

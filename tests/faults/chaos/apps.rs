@@ -57,8 +57,11 @@ pub(super) async fn write_without_version(stage: Stage, _: usize, client: Client
     while stage.has_work().await {
         let last = client.get("/n").await?;
         let id = number(&last) + 1;
-        let set = client.set("/n", id.to_string());
-        match if stage.has_bug { set } else { set.version(last.stat.version) }.await {
+        let mut set = client.set("/n", id.to_string());
+        if !stage.has_bug {
+            set = set.version(last.stat.version);
+        }
+        match set.await {
             Ok(_) => assert!(stage.outside().seen.insert(id), "the id {id} exists twice"),
             Err(error) if error.is(ErrorCode::BadVersion) => {}
             Err(error) => return Err(error.into()),

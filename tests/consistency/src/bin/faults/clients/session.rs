@@ -63,8 +63,11 @@ impl Session {
         let data = format!("{value:0VALUE_LEN$}");
         match self {
             Self::Native(client) => {
-                let set = client.set(path, data);
-                match if let Some(version) = expected { set.version(version).await } else { set.await } {
+                let mut set = client.set(path, data);
+                if let Some(version) = expected {
+                    set = set.version(version);
+                }
+                match set.await {
                     Ok(stat) => WriteResult::Written(stat.version),
                     Err(error) if error.is(ErrorCode::BadVersion) => WriteResult::BadVersion,
                     Err(error) if error.is(ErrorCode::DiskFull) => WriteResult::DiskFull,
