@@ -15,7 +15,7 @@ use quorate::types::{SeededRng, ServerId, VoterList};
 
 use self::host::{Process, Progress};
 use crate::checks::ServerEvent;
-use crate::search::draw_config;
+use crate::soak::swarm::draw_config;
 use crate::world::servers::{Machine, SimStorage};
 use crate::{
     Actor, CoveragePoint, Failure, Impairment, LinkFaults, Rate, Swarm, SwarmReport, World, WorldConfig,

@@ -35,7 +35,7 @@ use self::operation::Operation;
 use self::operator::Operator;
 use self::site::Site;
 use self::way::Way;
-use crate::search::DrawnSettings;
+use crate::soak::draws::DrawnSettings;
 use crate::world::host::Conditions;
 use crate::{Failure, KeptEvents, Swarm, SwarmReport, World, WorldConfig};
 

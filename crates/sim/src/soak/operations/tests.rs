@@ -8,8 +8,9 @@ use super::Story;
 use super::operation::Operation;
 use super::site::Site;
 use super::way::{Listing, Parts, Way};
-use crate::search::{DrawnSettings, chosen_seeds};
+use crate::search::chosen_seeds;
 use crate::soak::deployment::Deployment as _;
+use crate::soak::draws::DrawnSettings;
 use crate::{Host, KeptEvents, Swarm};
 
 /// Returns the numbers of voters and observers with which an operation is the first change of the members.

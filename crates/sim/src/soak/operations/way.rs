@@ -20,8 +20,8 @@ use super::CLUSTER;
 use super::own_parts::{self, ByAddress};
 use super::release::Release;
 use crate::Host;
-use crate::search::DrawnSettings;
 use crate::soak::deployment::serve_http;
+use crate::soak::draws::DrawnSettings;
 use crate::world::host::Starting;
 
 /// The longest session timeout, and so the time that a restore waits for old locks.

@@ -24,8 +24,8 @@ use super::service::{DIR, Service};
 use super::setup::WorkerPort;
 use super::{clients, demands, foundings, handlers};
 use crate::CoveragePoint;
-use crate::search::DrawnSettings;
 use crate::soak::deployment::tally::{self, Tally};
+use crate::soak::draws::DrawnSettings;
 
 /// The port of the servers, which also accepts workers with a secret.
 pub(super) const PORT: u16 = 7100;

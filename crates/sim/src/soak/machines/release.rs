@@ -69,7 +69,7 @@ impl Release {
         Self { machines, ..Self::new::<New>(command, query) }
     }
 
-    pub(super) fn without_queries<M: Machine>(command: Draw<M::Command>) -> Self {
+    pub(crate) fn without_queries<M: Machine>(command: Draw<M::Command>) -> Self {
         Self::of::<M>(command, None)
     }
 

@@ -10,7 +10,7 @@ use quorate::storage::RecoveryPolicy;
 use quorate::types::{SeededRng, ServerId, Time};
 
 use crate::env::disk::DiskLoss;
-use crate::search::draws::{ailments, contention, maintenance};
+use crate::soak::draws::{ailments, contention, maintenance};
 use crate::{
     Case, CoreShape, Failure, FaultKind, FinalFaults, JoinHandle, KeptEvents, Latency, Mode, Plan,
     RegisterCounters, StorageConfig, Stress, Topology, TraceEvent, Workload, World, WorldConfig,

@@ -18,7 +18,7 @@ use quorate::types::{SeededRng, ServerId, Time};
 
 use super::release::{Caller, Release, ReleaseKind, fail};
 use super::{NAME, ballast};
-use crate::search::draws::DrawnSettings;
+use crate::soak::draws::DrawnSettings;
 use crate::{Case, CoveragePoint, FinalFaults, Latency, Plan, Process, SimServer, Swarm, SwarmReport, World};
 
 /// How many processes send commands.

@@ -18,7 +18,7 @@ use quorate::types::{SeededRng, ServerId};
 use super::NAME;
 use super::release::fail;
 use super::rollout::shuffled;
-use crate::search::draws::DrawnSettings;
+use crate::soak::draws::DrawnSettings;
 use crate::{CoveragePoint, Process, SimServer, Swarm, SwarmReport, World, WorldConfig};
 
 /// How much longer than the leader the others may take for a task, before a comparison times out for the first time.
