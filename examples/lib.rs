@@ -7,14 +7,14 @@ mod guide {
     struct Readme;
     #[doc = include_str!("../PACKAGE.md")]
     struct Package;
-    #[doc = include_str!("../docs/guide/first-service.md")]
+    #[doc = include_str!("../docs/start/first-service.md")]
     struct FirstService;
-    #[doc = include_str!("../docs/guide/replicas.md")]
+    #[doc = include_str!("../docs/operate/replicas.md")]
     struct Replicas;
     #[cfg(feature = "axum")]
     #[doc = include_str!("../docs/guide/service.md")]
     struct Service;
-    #[doc = include_str!("../docs/guide/testing-your-service.md")]
+    #[doc = include_str!("../docs/test/your-service.md")]
     struct TestingYourService;
     #[doc = include_str!("../docs/guide/session-expiry.md")]
     struct SessionExpiry;
@@ -30,14 +30,14 @@ mod guide {
     struct Queues;
     #[doc = include_str!("../docs/guide/remote-workers.md")]
     struct RemoteWorkers;
-    #[doc = include_str!("../docs/guide/deployment.md")]
+    #[doc = include_str!("../docs/operate/deployment.md")]
     struct Deployment;
     #[doc = include_str!("../docs/guide/machines.md")]
     struct Machines;
     #[doc = include_str!("../docs/guide/machine-patterns.md")]
     struct MachinePatterns;
-    #[doc = include_str!("../docs/guide/by-hand.md")]
+    #[doc = include_str!("../docs/extend/pure-parts.md")]
     struct ByHand;
-    #[doc = include_str!("../docs/guide/replicated-log.md")]
+    #[doc = include_str!("../examples/replicated_log/README.md")]
     struct ReplicatedLog;
 }

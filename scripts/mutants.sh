@@ -5,7 +5,7 @@
 #   scripts/mutants.sh NAME…      runs only these
 #   scripts/mutants.sh --apply    only checks that the patches apply; builds nothing
 #
-# docs/internals/testing.md describes the patches, and how to add or repair one.
+# internals/testing.md describes the patches, and how to add or repair one.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 

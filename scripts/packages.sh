@@ -21,7 +21,7 @@ block() {
 
 # Follows the guide in a new project, with no settings but those of the guide.
 first_test() (
-    setup=docs/guide/first-service.md testing=docs/guide/testing-your-service.md
+    setup=docs/start/first-service.md testing=docs/test/your-service.md
     unset CARGO_TARGET_DIR CARGO_INCREMENTAL RUSTFLAGS "${!CARGO_PROFILE_@}" "${!QUORATE_@}"
     cd "$work"
     ln -s "$root" quorate

@@ -1,5 +1,5 @@
 //! A replicated log in the style of Kafka. The brokers embed quorate for the leader, its epoch and the in-sync set, and keep the records on
-//! their own connections and files. `docs/guide/replicated-log.md` explains it, and `tests.rs` runs the same code in the simulator.
+//! their own connections and files. `examples/replicated_log/README.md` explains it, and `tests.rs` runs the same code in the simulator.
 //!
 //! This program starts three brokers as processes, kills them in turn and all together while it appends, and then reads the log back.
 

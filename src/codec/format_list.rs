@@ -64,7 +64,7 @@ impl FormatList {
         assert!(
             self.0 == known,
             "{path} differs, first at {changed:?}. Do not change an existing kind, because other releases would fail \
-             to read it. Add a new kind at the end instead (docs/internals/formats.md). \
+             to read it. Add a new kind at the end instead (internals/formats.md). \
              Write new kinds to the file with QUORATE_REWRITE=1"
         );
     }

@@ -54,7 +54,7 @@ pub enum EnsembleProblem {
         "there is no leader, and {} joined this ensemble earlier but reported having no data. If such a voter has kept its data \
          directory, its first synchronisation failed or its messages are delayed, so check the network and the transport. If it was \
          wiped, it does not count towards a quorum until a leader has resynchronised it. In that case start the other voters; if they \
-         are permanently lost, recover the ensemble from the one server with the newest data (see docs/operating/lost-data.md)",
+         are permanently lost, recover the ensemble from the one server with the newest data (see docs/operate/lost-data.md)",
         Servers(.servers)
     )]
     #[non_exhaustive]

@@ -48,7 +48,7 @@ impl fmt::Display for MissingVoters {
         if without_data.is_empty() {
             Ok(())
         } else if silent.is_empty() {
-            f.write_str(". If this lasts, see \"Most servers are lost\" in docs/operating/lost-data.md")
+            f.write_str(". If this lasts, see \"Most servers are lost\" in docs/operate/lost-data.md")
         } else if silent.len() + without_data.len() >= *voter_count {
             write!(
                 f,

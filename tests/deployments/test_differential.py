@@ -1,7 +1,7 @@
 """Sends the same random requests to ZooKeeper and to quorate, and compares every answer, Stat, error and event.
 
 Both are standalone. In the code, A is the model, ZooKeeper, and B is quorate. The function `allowed` lists the accepted differences.
-`docs/reference/differences.md` explains those that a user can notice, and comments here explain the rest.
+`server/docs/differences.md` explains those that a user can notice, and comments here explain the rest.
 
 Some numbers differ between servers, so only their meaning is compared. Each zxid of an executed write, and each session, of one
 server must always match the same one of the other, and zxids must have the same order. Times show only whether a node was changed

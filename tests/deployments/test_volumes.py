@@ -10,7 +10,7 @@ from harness.sandbox import run, until
 
 @pytest.mark.parametrize("deployment", [Chart, Embedded])
 def test_ensemble_waits_after_a_restore_from_snapshots_and_serves_after_the_manuals_steps(sandbox, deployment):
-    """Follows "Restore from volume snapshots" in docs/operating/backup.md, after a first start without its third step."""
+    """Follows "Restore from volume snapshots" in docs/operate/backup.md, after a first start without its third step."""
     servers = deployment(sandbox)
     servers.start_until_ready(*ALL)
     servers.restore_from_staggered_snapshots()

@@ -1,4 +1,4 @@
-"""The admin page of a service whose work is in trouble, in a real browser. `--picture docs/admin-page.png` renews the manual's picture."""
+"""The admin page of a service whose work is in trouble, in a real browser. `--picture docs/pictures/admin-page.png` renews the manual's picture."""
 
 import json
 import re

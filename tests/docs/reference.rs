@@ -81,7 +81,7 @@ fn quoted_messages_are_in_the_sources() {
     let sources: String = sources.split("\\\n").map(str::trim_start).collect();
     let mut unknown = Vec::new();
     for page in
-        ["docs/operating/troubleshooting.md", "docs/operating/members.md", "docs/operating/your-work.md"]
+        ["docs/operate/troubleshooting.md", "server/docs/members.md", "docs/operate/monitoring.md"]
             .map(read)
     {
         let pieces = rows(&page, "message").into_iter().flat_map(|row| code(row[0]));

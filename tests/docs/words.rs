@@ -46,9 +46,7 @@ fn code_and_quoted_messages_are_ignored() {
 #[test]
 fn manual_uses_no_private_words() {
     let mut pages = files(&["md"]);
-    pages.retain(|page| {
-        page == "README.md" || (page.starts_with("docs/") && !page.starts_with("docs/internals/"))
-    });
+    pages.retain(|page| page == "README.md" || page.starts_with("docs/") || page.starts_with("server/docs/"));
     assert!(pages.len() > 20, "only {} pages were found", pages.len());
     let mut found = Vec::new();
     for page in pages {

@@ -1,4 +1,4 @@
-//! A control plane that keeps deployments, and makes an orchestrator run them. `docs/guide/control-plane.md` explains it.
+//! A control plane that keeps deployments, and makes an orchestrator run them. `examples/control_plane/README.md` explains it.
 
 mod api;
 pub mod controller;

@@ -176,7 +176,7 @@ impl Report {
         self.summary = logins.map(|logins| summary::lines(&settings, &logins, &hosts)).unwrap_or_default();
     }
 
-    /// Notes if a leader is replaced too slowly for common sessions, by the rule in `docs/operating/sizing.md`.
+    /// Notes if a leader is replaced too slowly for common sessions, by the rule in `server/docs/sizing.md`.
     fn check_timing(&mut self, settings: &ServerSettings) {
         let timing = &settings.timing;
         let election = timing.tick.saturating_mul(timing.sync_limit);
@@ -186,7 +186,7 @@ impl Report {
             self.note(format!(
                 "a silent leader is replaced only after {election:?} (tickTime × syncLimit), so clients whose session timeout is below \
                  {safe:?} can lose their locks when the leader's machine fails; on one network, write tickTime=500, syncLimit=5, \
-                 initLimit=40 and maxSessionTimeout=40000 (see docs/operating/sizing.md)"
+                 initLimit=40 and maxSessionTimeout=40000 (see server/docs/sizing.md)"
             ));
         }
     }

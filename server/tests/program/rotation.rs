@@ -99,7 +99,7 @@ async fn assert_each_rejoins(servers: &mut [TestServer]) {
     }
 }
 
-/// These are the steps of "Rotate the CA" in `docs/operating/tls.md`.
+/// These are the steps of "Rotate the CA" in `server/docs/tls.md`.
 #[tokio::test]
 async fn ca_is_rotated_without_a_failed_write() {
     let dir = TempDir::new();

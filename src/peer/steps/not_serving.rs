@@ -39,7 +39,7 @@ pub(in crate::peer) enum Reason {
     #[error(
         "{}. An attempt to lead failed, because acknowledged writes are missing on {}. Start any voters that are down. If all voters \
          were restored from volume snapshots or copied files, stop them, delete the file `acknowledged` of each, and start the one \
-         with the longest log first; see \"Files were copied\" in docs/operating/lost-data.md",
+         with the longest log first; see \"Files were copied\" in docs/operate/lost-data.md",
         .missing.facts(),
         Servers(.servers)
     )]
@@ -47,7 +47,7 @@ pub(in crate::peer) enum Reason {
     /// There has been no leader for a while, and the current attempt to lead or join has made no progress either.
     #[error(
         "there is no leader, or this server cannot join it; the logs of the other voters may say why. If they were restored from \
-         volume snapshots or copied files, see \"Files were copied\" in docs/operating/lost-data.md. Otherwise check their network \
+         volume snapshots or copied files, see \"Files were copied\" in docs/operate/lost-data.md. Otherwise check their network \
          and their disks, and that a custom transport does not await a response for each frame"
     )]
     AttemptsFail,

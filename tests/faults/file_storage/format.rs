@@ -15,7 +15,7 @@ fn written() -> SimDisk {
 }
 
 /// If this test fails, the file format has changed, and existing data would be refused. Raise the version in
-/// `src/storage/file/version.rs`: see `docs/internals/formats.md`.
+/// `src/storage/file/version.rs`: see `internals/formats.md`.
 #[test]
 fn file_formats_are_unchanged() {
     let disk = written();

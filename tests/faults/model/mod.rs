@@ -1,6 +1,6 @@
 //! Model checking of the production election, of the production ZAB and of whole peers, with bounds so small that each search
 //! takes seconds. `long_searches.rs` and `tests/tools/src/bin/model_check.rs` have larger bounds, which
-//! docs/internals/model-checking.md lists.
+//! internals/model-checking.md lists.
 
 mod holds;
 

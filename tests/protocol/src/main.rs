@@ -4,7 +4,7 @@
 //! A seed determines a [`setup`]. The [`scheduler`] then chooses a list of [`step`]s, the *schedule*. The [`world`] carries them out,
 //! and checks the [`invariants`] as it does so. Finally [`healing`] ends all faults and demands progress.
 //!
-//! `docs/internals/testing.md` explains how to use it.
+//! `internals/testing.md` explains how to use it.
 
 mod clients;
 mod disk;

@@ -148,7 +148,7 @@ impl fmt::Display for Waiting {
             ),
             Awaited::Quorum(at) if at.0.is_empty() => f.write_str(
                 "a leader to be elected or to send it the data, although all voters are responding. If they were restored from volume \
-                 snapshots or copied files, follow \"Files were copied\" in docs/operating/lost-data.md. Otherwise, check their disks \
+                 snapshots or copied files, follow \"Files were copied\" in docs/operate/lost-data.md. Otherwise, check their disks \
                  and the network between them",
             ),
             Awaited::Quorum(at) => {

@@ -2,7 +2,7 @@
 //! With five servers, only schedules with a bounded number of message delays are explored.
 //!
 //! `cargo run --release -p quorate-tools --bin model_check` runs all cases. For the properties and the bounds see
-//! docs/internals/model-checking.md.
+//! internals/model-checking.md.
 
 use std::process::ExitCode;
 use std::time::Instant;

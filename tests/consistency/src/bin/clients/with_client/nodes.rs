@@ -112,7 +112,7 @@ pub async fn versions(ensemble: &Ensemble) -> Outcome {
     rooted.create("/c", b"", &persistent()).await?;
     one.sync("/").await?;
     hold!(one.check_stat("/client/data/c").await?.is_some(), "the node is missing below the chroot");
-    // The content of `/zookeeper/config` differs from ZooKeeper's; see docs/reference/differences.md.
+    // The content of `/zookeeper/config` differs from ZooKeeper's; see server/docs/differences.md.
     one.get_config().await?;
     let refused = one.set_data("/zookeeper/config", b"", None).await;
     same!(refused.err(), Some(Error::NoAuth), "an unauthenticated write to the config node");
