@@ -21,16 +21,12 @@ stage_python() {
     has_python || { skip 'ruff and mypy (need python3 with pip and venv)'; return; }
     need_python
     step "$python" -m ruff check --no-cache
-    local file strict
-    while read -r file; do
-        # Tests need no annotations, but their harness does.
-        case $file in
-        tests/deployments/harness/* | tests/deployments/conftest.py) strict=--disallow-untyped-defs ;;
-        tests/* | */tests/*) strict= ;;
-        *) strict=--disallow-untyped-defs ;;
-        esac
-        step "$python" -m mypy --cache-dir target/mypy --follow-imports silent --ignore-missing-imports $strict "$file"
-    done < <("$python" -m ruff check --show-files | while read -r file; do [[ $file != *.py ]] || echo "${file#"$(pwd -P)"/}"; done)
+    local mypy=("$python" -m mypy --cache-dir target/mypy --follow-imports silent --ignore-missing-imports) files
+    files=$("$python" -m ruff check --show-files | sed "s|^$(pwd -P)/||" | grep '\.py$')
+    # Tests need no annotations, but their harness does.
+    local tests='^tests/deployments/(test|kazoo)_'
+    step "${mypy[@]}" $(grep -E "$tests" <<<"$files")
+    step "${mypy[@]}" --disallow-untyped-defs $(grep -vE "$tests" <<<"$files")
 }
 
 # licences, bans and sources (deny.toml); no async runtime in the default features
