@@ -54,7 +54,7 @@
 //! * Until step 2 is complete, the old disk is still the recorded one, and a prospective leader can count either disk.
 //! * A voter that loses its disk before any other server has stored its first record looks like a new server.
 //!
-//! "Lost writes" in `docs/reference/limits.md` describes these risks for operators.
+//! "Lost writes" in `docs/operate/lost-data.md` describes these risks for operators.
 
 use crate::types::{DiskRecord, Epoch, Membership, ServerId};
 
