@@ -13,9 +13,9 @@ pub enum EnsembleProblem {
     /// Servers in this server's list have data that does not belong to its ensemble.
     #[error(
         "this server and {} have data from different ensembles, so they are ignoring each other. If both ensembles are serving (split \
-         brain), every lock can have two holders. Check the `server.` lines in the configuration. If they are correct, choose one \
-         ensemble to keep, the same for all servers. Then stop the servers of the other ensemble, move their data aside, and start \
-         them with db.autocreate=false",
+         brain), every lock can have two holders. Check the `server.` lines in the configuration, or the `members` of an embedded \
+         server. If they are correct, choose one ensemble to keep, the same for all servers. Then stop the servers of the other \
+         ensemble, move their data aside, and start them with db.autocreate=false, or embedded servers with `may_found(false)`",
         Servers(.servers)
     )]
     #[non_exhaustive]

@@ -38,7 +38,8 @@ pub(crate) async fn rescue(options: &RescueOptions) -> ExitCode {
     outln!(
         "If several replicas are left, rescue each one, and keep the file with the largest epoch and, among those, the largest zxid. \
          Then stop all replicas, and move their data directories aside. Start every replica with that file passed to `found_from`, \
-         and without `may_found(false)`, which disables bootstrapping."
+         and without `may_found(false)`, which disables bootstrapping. If your servers use `members` instead of seeds, follow \
+         \"Servers with static membership\" in docs/operate/backup.md."
     );
     ExitCode::SUCCESS
 }
