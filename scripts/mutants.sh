@@ -50,7 +50,7 @@ build() {
     done
     rm -rf $work/tree
     mv $work/next $work/tree
-    # The flags are those of `need_tool` in .ci/run, so cargo reuses the dependencies that the tests have built.
+    # The flags are those of `need_tool` in .ci/steps.sh, so cargo reuses the dependencies that the tests have built.
     if [ -d target/debug ] && [ ! -d $work/target ]; then
         tar -c --format pax --exclude incremental --exclude examples --exclude '*quorate*' target/debug | tar -x -C $work
     fi

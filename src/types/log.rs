@@ -46,7 +46,7 @@ pub enum LogOp {
     /// Remove every entry after this zxid. The zxid must belong to a log entry or to the newest snapshot.
     TruncateAfter(Zxid),
     /// Copy all entries after this zxid to a place where an operator can find them. A later `ResetTo` removes these
-    /// entries.
+    /// entries. The copy is optional: a storage that keeps none ignores this step.
     BackUpAfter(Zxid),
     /// Make the saved snapshot with this zxid the start of the history. Removes all entries and all other snapshots.
     ResetTo(Zxid),

@@ -52,7 +52,8 @@ impl Shards {
     /// against that.
     ///
     /// All work runs within this future. If that is blocked, and does not claim a further shard within five seconds, all its
-    /// shards are planned for the others until it runs again. `serve_in_tasks` gives each shard a task of its own.
+    /// shards are planned for the others until it runs again. They cannot claim the shards that it already owns until it releases
+    /// them. `serve_in_tasks` gives each shard a dedicated task.
     ///
     /// Dropping this future gives up all shards at once, and the others take them without waiting for a timeout.
     ///
