@@ -44,14 +44,18 @@ fn linked_from(page: &str) -> Vec<PathBuf> {
 }
 
 #[test]
-fn readme_links_to_an_index_of_every_page() {
-    const INDEX: &str = "docs/README.md";
+fn each_manual_has_an_index_of_all_its_pages() {
     let file = |page: &str| root().join(page).canonicalize().unwrap();
-    assert!(linked_from("README.md").contains(&file(INDEX)), "README.md has no link to {INDEX}");
-    let linked = linked_from(INDEX);
-    let mut pages = files(&["md"]);
-    pages.retain(|page| page.starts_with("docs/") && page != INDEX && !linked.contains(&file(page)));
-    assert!(pages.is_empty(), "{INDEX} has no link to {pages:#?}");
+    for (entry, folder) in
+        [("README.md", "docs/"), ("README.md", "server/docs/"), ("CONTRIBUTING.md", "internals/")]
+    {
+        let index = format!("{folder}README.md");
+        assert!(linked_from(entry).contains(&file(&index)), "{entry} has no link to {index}");
+        let linked = linked_from(&index);
+        let mut pages = files(&["md"]);
+        pages.retain(|page| page.starts_with(folder) && *page != index && !linked.contains(&file(page)));
+        assert!(pages.is_empty(), "{index} has no link to {pages:#?}");
+    }
 }
 
 /// A source names a page by its path from the root of the repository, or from its own folder or one above that.
@@ -73,16 +77,6 @@ fn pages_that_the_sources_name_exist() {
         }
     }
     assert!(named > 0 && broken.is_empty(), "{broken:#?}");
-}
-
-#[test]
-fn every_page_of_the_guide_with_a_program_is_a_doc_test() {
-    let included = read("examples/lib.rs");
-    let mut pages = files(&["md"]);
-    pages.retain(|page| {
-        page.starts_with("docs/") && read(page).contains("```rust") && !included.contains(page)
-    });
-    assert!(pages.is_empty(), "add {pages:?} to examples/lib.rs");
 }
 
 #[test]

@@ -11,6 +11,7 @@ mod list;
 mod markdown;
 mod method_order;
 mod private_items;
+mod programs;
 mod reference;
 mod repository;
 mod scenarios;

@@ -80,10 +80,13 @@ fn quoted_messages_are_in_the_sources() {
     // Joins the lines of long string literals.
     let sources: String = sources.split("\\\n").map(str::trim_start).collect();
     let mut unknown = Vec::new();
-    for page in
-        ["docs/operate/troubleshooting.md", "server/docs/members.md", "docs/operate/monitoring.md"]
-            .map(read)
-    {
+    let pages = [
+        "docs/operate/monitoring.md",
+        "docs/operate/troubleshooting.md",
+        "server/docs/members.md",
+        "server/docs/troubleshooting.md",
+    ];
+    for page in pages.map(read) {
         let pieces = rows(&page, "message").into_iter().flat_map(|row| code(row[0]));
         let pieces = pieces.flat_map(|message| message.split('…')).map(str::trim);
         unknown.extend(pieces.filter(|piece| !sources.contains(piece)).map(str::to_owned));
