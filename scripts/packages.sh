@@ -29,7 +29,7 @@ first_test() (
     { block toml "$setup"; block toml "$testing"; } >>Cargo.toml
     mkdir tests .cargo
     block toml "$testing" 2 >.cargo/config.toml
-    { block rust "$testing" | sed 's/^quorate_sim::simulate/#[test] fn stays_registered() { &/'; echo '}'; } >tests/quorum.rs
+    block rust "$testing" >tests/quorum.rs
 
     TIMEFORMAT='from nothing to the result: %U s user, %S s system'
     time cargo test >test.log 2>&1 || true
