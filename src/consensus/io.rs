@@ -32,8 +32,8 @@ pub enum ConsensusInput {
         /// The encoded state.
         state: Bytes,
     },
-    /// The process of another server has ended. This is optional, and harmless if it is wrong. With it, the servers replace a
-    /// leader without waiting for a timeout.
+    /// The process of another server has ended. With this optional hint, the servers replace a leader without waiting for a
+    /// timeout. A wrong hint loses no data, but can cause a needless election.
     PeerGone(ServerId),
     /// These servers are the members from now on, voters and observers. Tell each server, and put them in its configuration for
     /// the next start. The voters in effect stay members, even if they are missing here.
