@@ -1,4 +1,4 @@
-//! Runs a host's own state machine in random worlds, and rolls out its releases.
+//! Runs a state machine in random worlds, and rolls out its releases. The machine is the simulator's, or a user's.
 
 mod accounts;
 mod ballast;
