@@ -5,7 +5,16 @@ stage_test() {
     step cargo test --features http --locked
 }
 
-# the rest of the suite, with an optimised library and simulator
+# the quicker part of `long_tests`: the library under faults, the other crates, the binary, and the manual's programs
+stage_optimised_tests() {
+    # These search many seeds or states each. Together they take longer than all other tests in the simulator.
+    local searches=(chaos:: model:: swarm:: hosts::{machines,random_worlds,slow_links,work}::)
+    long_tests --test simulation -- "${searches[@]/#/--skip=}"
+    long_tests --exclude quorate-sim --lib --test mounted --test program --test releases_optimised
+    long_tests --doc
+}
+
+# all tests that the stage `test` leaves out, with an optimised library and simulator
 stage_long_tests() {
     long_tests
 }
