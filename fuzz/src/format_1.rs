@@ -146,8 +146,8 @@ pub(crate) fn seeds() -> Vec<Vec<u8>> {
     // The sequence number and the owner, the two epochs, and the first segment.
     let control = [&1_u64.to_be_bytes()[..], &identity(2 << 32 | 2), &1_u64.to_be_bytes()].concat();
     let mut seeds = Vec::new();
-    for dir in ["directories/e7dac91", "releases/e7dac91/ensemble/follower"] {
-        let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests").join(dir);
+    for dir in ["directories/e7dac91", "fixtures/e7dac91/ensemble/follower"] {
+        let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/releases").join(dir);
         let entries: Vec<_> = read_all(&dir, "log-").iter().flat_map(|file| entries_of(file)).collect();
         // A snapshot of one block has a header of 36 bytes that ends with the zxid and a checksum, and 52 bytes after its content.
         let snapshots = read_all(&dir, "snapshot-")
