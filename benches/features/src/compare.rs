@@ -121,8 +121,10 @@ impl Row {
         self.rates.iter().find(|(known, _)| *known == system).map(|(_, rate)| *rate)
     }
 
+    /// Returns `None` if either system was not measured, or if Curator ended no call within a turn.
     fn against_curator(&self, system: System) -> Option<f64> {
-        Some(self.rate(system)? / self.rate(System::Curator)?)
+        let ratio = self.rate(system)? / self.rate(System::Curator)?;
+        ratio.is_finite().then_some(ratio)
     }
 }
 
